@@ -1,7 +1,8 @@
 //! Tracks how far the archive is behind, for `pg_stat_archiver` and `/metrics`, and slows writers down while it cannot keep up.
 //!
-//! An archive that works but lags lets writers add to the log only a fraction of the bytes that it sends, until it has caught up. An archive that
-//! fails or does not answer slows nobody down: an outage of the bucket must not become an outage of the database.
+//! While a working archive lags, writers may add to the log only a fraction of the bytes that it sends, until it has caught up.
+//! An archive that fails or does not respond slows down no writer: an outage of the bucket must not become an outage of the
+//! database.
 
 use crate::usage::now_us;
 use parking_lot::Mutex;
@@ -11,34 +12,37 @@ use std::time::{Duration, Instant};
 /// The lag of the log, and that of the objects, beyond which writers are slowed down.
 const LOG_LAG_MAX: Duration = Duration::from_secs(5);
 const OBJECT_LAG_MAX: Duration = Duration::from_secs(30);
-/// The log that may be written during the archive's first backup before writers are slowed down: half of what a group keeps for the archive.
+/// The bytes of log that may be written during the archive's first backup before writers are slowed down. This is half of the log
+/// that a group retains for the archive.
 const FIRST_BACKUP_LOG_BYTES: u64 = 512 << 20;
-/// Bytes that the archive sends for each byte that writers may add meanwhile. A row is sent several times: in the log, flushed, and in each merge.
+/// The bytes that the archive must send for each byte that throttled writers may add. A row is sent several times: in the log,
+/// after its flush, and after each merge.
 const SENT_PER_WRITTEN: u64 = 8;
-/// Bytes that writers may add for each piece, however small it is. If the lag comes from slow answers, smaller pieces would not arrive sooner.
+/// The bytes that writers may add for each archived piece of the log, however small it is. If the lag comes from slow responses,
+/// smaller pieces would not arrive sooner.
 const CREDIT_PER_PIECE: i64 = 1 << 20;
-/// The most bytes that writers can save up.
+/// The most credit that writers can accumulate, in bytes.
 const CREDIT_MAX: i64 = 16 << 20;
-/// An archive that has sent nothing for so long counts as unavailable.
+/// An archive that has sent nothing for this long counts as unavailable.
 const STALLED_AFTER: Duration = Duration::from_secs(30);
 /// The longest that one write waits.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(10);
 
-/// The state of this node's archiver. Counters begin with the process.
+/// The state of this node's archiver. The counters start at zero when the process starts.
 #[derive(Clone, Debug, Default)]
 pub struct ArchiveStatus {
     /// Pieces of the log that have been archived.
     pub archived_count: u64,
-    /// The name of the last piece that completed a moment, and that moment in microseconds since 1970.
+    /// The name of the last piece that completed a restorable point in time, and that time in microseconds since 1970.
     pub last_archived: Option<(String, u64)>,
     /// Failed attempts to write to the archive or to delete from it.
     pub failed_count: u64,
-    /// What failed last, and when, in microseconds since 1970.
+    /// The operation that failed last, and the time of the failure in microseconds since 1970.
     pub last_failed: Option<(String, u64)>,
     /// Bytes of the log and of objects that have been archived.
     pub sent_bytes: u64,
-    /// The age of the newest moment that can be restored. It is zero on a node that does not archive.
+    /// The age of the newest point in time that can be restored. It is zero on a node that does not archive.
     pub lag: Duration,
     /// How long the oldest object that is not archived yet has waited.
     pub object_lag: Duration,
@@ -72,7 +76,7 @@ fn age(since: Option<Instant>) -> Duration {
 
 impl State {
     fn is_behind(&self) -> bool {
-        // The log may go on while objects fail. Slower writers would not help these.
+        // The log may still be archived while uploads of objects fail. Slowing writers down would not help those uploads.
         let objects_move = self.objects_sent_at.is_some_and(|at| at.elapsed() < STALLED_AFTER);
         age(self.log_since) > LOG_LAG_MAX || objects_move && age(self.objects_since) > OBJECT_LAG_MAX
     }
@@ -88,7 +92,7 @@ impl ArchiveMonitor {
         }
     }
 
-    /// Starts or stops counting the lag, as this node gains or loses the lead.
+    /// Starts or stops measuring the lag when this node becomes the leader or ceases to be.
     pub(crate) fn set_active(&self, is_active: bool) {
         let mut state = self.state.lock();
         if is_active {
@@ -104,7 +108,7 @@ impl ArchiveMonitor {
         self.change(|state| state.log_since = Some(before));
     }
 
-    /// Notes since when the oldest object that is not archived yet has waited.
+    /// Records the time since which the oldest unarchived object has been waiting.
     pub(crate) fn note_objects_waiting(&self, since: Option<Instant>) {
         self.change(|state| state.objects_since = since);
     }
@@ -117,7 +121,7 @@ impl ArchiveMonitor {
         }
     }
 
-    /// Notes an archived piece. `until` is the moment that it completes, or 0.
+    /// Records an archived piece. `until` is the point in time that it makes restorable, or 0.
     pub(crate) fn note_piece(&self, name: String, until: u64) {
         if self.is_throttling.load(Ordering::Relaxed) {
             self.add_credit(CREDIT_PER_PIECE);

@@ -1,26 +1,28 @@
-//! Backups while everything runs, and the way back.
+//! Takes online backups, archives the log, and reconstructs the state that a restore needs.
 //!
-//! A backup is the state of all Raft groups at one moment and every object that this state names. The Raft thread applies for all groups, so that
-//! between two entries they fit each other: no writer waits, and nobody sees half a transaction. Encoding and copying come later, on threads that
-//! yield; what is to be copied is held meanwhile (`Objects::hold`). Objects never change, so that the next backup copies new ones only.
+//! A backup consists of the state of all Raft groups at one point in time, and every object to which that state refers. One Raft
+//! thread applies the entries of all groups, so their states are consistent between any two entries: no writer waits, and the
+//! backup contains no partial transaction. Low-priority threads encode the state and copy the objects afterwards, while
+//! `Objects::hold` keeps the objects from being deleted. Objects are immutable, so the next backup copies only new ones.
 //!
-//! The log can be archived beside the backups ([`ClusterConfig::archive`](crate::ClusterConfig)): then every moment since the first one can be
-//! restored. The log does not wait for the objects that it publishes: a restore leaves out a `Publish` whose objects had not arrived.
+//! The log can be archived next to the backups ([`ClusterConfig::archive`](crate::ClusterConfig)). Any point in time since the
+//! first backup can then be restored. The archived log does not wait for the objects that it publishes: a restore skips a
+//! `Publish` whose objects had not arrived.
 //!
-//! | file | |
+//! | file | job |
 //! |---|---|
-//! | `place` | what lies where in a place with backups, and how it is found again |
+//! | `place` | the layout of a backup destination, and how backups are found in it |
 //! | `destination` | checks a destination before anything is written to it |
 //! | `take` | makes a backup |
 //! | `record` | counts backups and finds the newest one, for metrics |
-//! | `archive` | sends the log after it |
+//! | `archive` | archives the log that follows a backup |
 //! | `piece` | the names and the format of the archived log |
 //! | `copier` | sends the objects that the log publishes |
 //! | `retention` | deletes what the retention period does not need |
 //! | `unarchived` | leaves publishes without objects out of a replay |
-//! | `replay` | the state of a backup, or of a moment after it, in memory |
+//! | `replay` | reconstructs in memory the state of a backup, or of a later point in time |
 //!
-//! `membership::restore` makes a data folder of that state.
+//! `membership::restore` creates a data directory from that state.
 
 mod archive;
 mod copier;
@@ -58,7 +60,7 @@ pub struct Backups {
     leadership: Arc<Leadership>,
     archiver: Archiver,
     running: Mutex<Option<Arc<BackupProgress>>>,
-    /// The destinations of this node's backups that the log does not name yet.
+    /// The destinations of this node's backups that are not yet recorded in the log.
     unrecorded_destinations: Mutex<BTreeSet<String>>,
     record: Arc<BackupRecord>,
 }

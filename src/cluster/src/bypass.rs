@@ -1,8 +1,8 @@
 //! The vector bypass: the vectors of a large write stay on the node that the client has reached, the gateway.
 //!
-//! The leader runs the statement as it runs any other, over rows that have placeholders for their vectors. Once it has checked these
-//! rows and given them ids, it sends them back. The gateway puts the vectors in and uploads a segment, whose names the leader commits.
-//! The vectors of one batch are a *parcel*, and the position of a vector in its parcel is its *ticket*.
+//! The leader runs the statement like any other, on rows that have placeholders for their vectors. Once it has checked these rows
+//! and assigned their ids, it sends them back. The gateway fills in the vectors and uploads a segment, and the leader commits the
+//! names of its objects. The vectors of one batch are a *parcel*, and the position of a vector in its parcel is its *ticket*.
 //!
 //! | file | job |
 //! |---|---|
@@ -35,7 +35,8 @@ use std::time::{Duration, Instant};
 
 /// The longest request or reply.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
-/// How long a write waits for the object store before its rows go through the log. An upload gets another second for each megabyte.
+/// How long a write waits for the object store before its rows go through the log. An upload gets another second for each
+/// megabyte.
 pub(crate) const STORE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A node's state of the vector bypass.
@@ -93,18 +94,18 @@ impl Bypass {
     }
 }
 
-/// What the leader asks of a gateway. Both run the same release.
+/// A request from the leader to a gateway. Both nodes run the same release.
 #[derive(Debug, Serialize, Deserialize)]
 enum Request {
-    /// Some vectors of a parcel, as little-endian floats.
+    /// Fetches some vectors of a parcel, as little-endian floats.
     Vectors { parcel: u64, tickets: Vec<u32> },
-    /// All values of a parcel as the client has sent them.
+    /// Fetches all values of a parcel in the form in which the client sent them.
     Originals { parcel: u64 },
-    /// To write rows as segments. The gateway deletes them again unless the next request is [`Request::Accept`].
+    /// Writes rows as segments. The gateway deletes them again unless the next request is [`Request::Accept`].
     Upload(Upload),
     /// The leader takes over the objects of the last upload.
     Accept,
-    /// The leader needs the parcel no longer.
+    /// The leader no longer needs the parcel.
     Release { parcel: u64 },
 }
 

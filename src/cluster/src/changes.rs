@@ -1,17 +1,18 @@
-//! Which shards have changed since background work last asked. Apply fills the set, so that nobody has to look at all shards to find out.
+//! Tracks which shards have changed since background maintenance last checked. The state machines record each change as they
+//! apply it, so maintenance does not have to scan all shards.
 
 use hashbrown::HashSet;
 use parking_lot::Mutex;
 use quiver_base::ShardId;
 
-/// Past so many shards the set only says that any shard may have changed.
+/// Beyond this many shards, the set records only that any shard may have changed.
 const LISTED_MAX: usize = 65_536;
 
 /// Shards whose rows, manifest or table have changed.
 #[derive(Debug, Default)]
 pub(crate) struct Changes(Mutex<Changed>);
 
-/// What [`Changes::take`] returns.
+/// The result of [`Changes::take`].
 #[derive(Debug, Default)]
 pub(crate) struct Changed {
     pub(crate) shards: HashSet<ShardId>,
@@ -34,7 +35,7 @@ impl Changes {
         self.0.lock().all = true;
     }
 
-    /// Returns what was noted since the last call.
+    /// Returns and clears the changes that were noted since the last call.
     pub(crate) fn take(&self) -> Changed {
         std::mem::take(&mut self.0.lock())
     }

@@ -39,7 +39,8 @@ use quiver_catalog::{Catalog, Database};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// One node: the composition root of its parts. A part holds only parts that are listed before it, so there is no reference cycle.
+/// One node: the composition root of its parts. A part holds only parts that are listed before it, so there is no reference
+/// cycle.
 pub struct Cluster {
     pub(crate) replica: Arc<Replica>,
     pub(crate) scheduler: Arc<Scheduler>,
@@ -69,8 +70,8 @@ pub struct Cluster {
 quiver_base::opaque_debug!(Cluster);
 
 impl Cluster {
-    /// Opens or makes a data folder, replays the log, elects itself, starts background maintenance. A second process on the same folder
-    /// is refused, as is a folder of a newer version.
+    /// Opens or creates a data directory, replays the log, and starts background maintenance. A single server elects itself.
+    /// Fails if another process uses the directory, or if a newer version has written it.
     pub async fn open(config: ClusterConfig) -> Result<Arc<Cluster>> {
         if let Some(place) = &config.archive {
             check_archive(place).await?;
@@ -90,7 +91,7 @@ impl Cluster {
         Cluster::open_alone(config, folder).await
     }
 
-    /// Opens a folder whose node no other one can reach.
+    /// Opens the data directory of a single server, which no other node can reach.
     pub(crate) async fn open_alone(config: ClusterConfig, folder: Folder) -> Result<Arc<Cluster>> {
         let cluster = Cluster::open_folder(config, folder, Seat::alone()).await?;
         if !cluster.election().lead_alone().await? {
@@ -108,7 +109,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The node of an opened folder.
+    /// Builds the parts of a node from an opened data directory.
     pub(crate) fn of(opened: Opened) -> Cluster {
         let replica = Arc::new(Replica::new(opened));
         let scheduler = Arc::new(Scheduler::new(replica.config.background_threads));
@@ -173,13 +174,13 @@ impl Cluster {
         }
     }
 
-    /// Indexes over expressions, or over some rows, are built and searched from now on.
+    /// Installs the compiler without which expression indexes and partial indexes cannot be built or searched.
     pub fn set_index_compiler(&self, compiler: Arc<dyn IndexCompiler>) {
         self.layouts.set_compiler(compiler);
         self.replica.meta.changes.note_all();
     }
 
-    /// Where the log is archived.
+    /// The destination of the log archive, if there is one.
     pub fn archive(&self) -> Option<&str> {
         self.replica.config.archive.as_deref()
     }
@@ -200,7 +201,7 @@ impl Cluster {
         self.replica.meta.catalog_version.load(Ordering::Acquire)
     }
 
-    /// A database by name; 3D000 with a hint.
+    /// Looks up a database by name. Fails with 3D000 and a hint that lists the existing databases.
     pub fn database(&self, name: &str) -> Result<Arc<Database>> {
         let catalog = self.catalog();
         catalog.databases.values().find(|database| database.name == name).cloned().ok_or_else(|| {
@@ -211,12 +212,12 @@ impl Cluster {
         })
     }
 
-    /// A new transaction.
+    /// Begins a transaction.
     pub fn begin(self: &Arc<Self>, database: DatabaseId, options: TxnOptions) -> Txn {
         Txn::new(self.clone(), database, options)
     }
 
-    /// Whether clients should connect here: their sessions are served, or passed on to the node that serves them.
+    /// Whether clients should connect to this node: it serves their sessions, or can forward them to the leader.
     pub fn is_ready(&self) -> bool {
         let runs = self.replica.proposer.raft().is_ok_and(|raft| raft.failure().is_none());
         let passes_on = || self.replica.nodes.as_ref().is_some_and(|nodes| nodes.can_pass_on());
@@ -224,8 +225,8 @@ impl Cluster {
         runs && !self.replica.is_stopping() && !drains && (self.leadership.is_serving() || passes_on())
     }
 
-    /// Why this node can take no part in its cluster any more, if that is so: its process had better end, to be started again. A server that
-    /// is alone goes on to answer what it can.
+    /// The error that permanently keeps this node from taking part in its cluster, if any. The process should then exit and be
+    /// restarted. A single server whose log has failed reports no failure, and keeps serving the requests that it can.
     pub fn failure(&self) -> Option<Error> {
         let raft = self.replica.proposer.raft().ok()?;
         let of_store = self.history.failure().or_else(|| self.bucket.get()?.failure());
@@ -242,7 +243,8 @@ impl Cluster {
         &self.replica.config.memory
     }
 
-    /// Stops accepting writes, lets running ones end, checkpoints, releases the folder. What is in memory only is in the checkpoint.
+    /// Stops accepting writes, lets running ones finish, takes a checkpoint, and unlocks the data directory. The checkpoint
+    /// includes the data that was only in memory.
     pub async fn shutdown(self: &Arc<Self>) -> Result<()> {
         if self.replica.begin_stopping() {
             return Ok(());
@@ -250,7 +252,7 @@ impl Cluster {
         Archiver::finish(self).await;
         self.history.record_before_shutdown().await;
         self.bucket_sync.checkpoint_to_store().await;
-        // Nobody waits for a store in trouble: what a job wanted to write there is in the log.
+        // Shutdown does not wait for a failing object store. The rows that a job was about to write there are in the log.
         self.replica.data.values().for_each(|group| group.env.objects.close());
         self.replica.disk.close();
         let has_log = self.bucket_sync.close_after(self.finish_work()).await;
@@ -281,7 +283,7 @@ impl Cluster {
         }
     }
 
-    /// Ends as a crash would: no checkpoint, no flush.
+    /// Stops the node as a crash would, without a checkpoint or a flush.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) async fn abandon(self: &Arc<Self>) {
         self.replica.begin_stopping();

@@ -1,8 +1,9 @@
-//! What the log carries. A command is a header with its own checksum and a list of blobs; a blob that holds rows or a publish
-//! carries its own version and checksum. Timestamps and terms are stamped into the header as the entry is appended.
+//! Defines the commands in the Raft logs and their encoding. A command consists of a checksummed header and a list of blobs. A
+//! blob that holds rows or a publish has its own version and checksum. The timestamp and the term are written into the header
+//! when the entry is appended.
 //!
-//! Layout, little endian: magic `QVC1`, kind u8, flags u8, reserved u16, request u64, txn u64, term u64, commit_ts u64, blob
-//! count u32, then (tag u64, length u32) a blob, crc32c u32 of all before it, then the blobs.
+//! The layout is little-endian: magic `QVC1`, kind u8, flags u8, reserved u16, request u64, txn u64, term u64, commit_ts u64,
+//! blob count u32, (tag u64, length u32) for each blob, a crc32c u32 of all preceding bytes, and then the blobs.
 
 use bytes::Bytes;
 use quiver_base::{Error, Result, Term, Timestamp, TxnId};
@@ -14,27 +15,30 @@ const COMMIT_TS_AT: usize = 32;
 const BLOB_LEN: usize = 12;
 const STAGED: u8 = 1;
 
-/// What a command does. The numbers are in the log: never reuse one.
+/// The kind of a command. The numbers are stored in the log, so they must never be reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
-    /// Data: makes writes (blobs: shard, `LoggedWrite`) and, if staged, what the transaction staged before visible at commit_ts.
+    /// Data: makes writes (blobs: shard, `LoggedWrite`) visible at commit_ts. With the staged flag, this includes the rows that
+    /// the transaction staged earlier.
     Commit = 1,
-    /// Data: keeps rows (blobs: shard, `LoggedWrite`) of a transaction for later.
+    /// Data: stages rows (blobs: shard, `LoggedWrite`) of a transaction, which stay invisible until its commit.
     Stage = 2,
-    /// Data: forgets what a transaction staged or prepared.
+    /// Data: discards the rows that a transaction staged or prepared.
     Abort = 3,
-    /// Data: promises that a later commit of what is staged cannot fail.
+    /// Data: promises that a later commit of the staged rows cannot fail.
     Prepare = 4,
     /// Data: puts the result of background work (blob: shard, `Publish`) into effect.
     Publish = 5,
     /// Data: removes shards (blobs: shard, nothing).
     DropShards = 6,
-    /// Data: creates shards (blobs: shard, `CloneSource`) for a transaction, which puts their tables into the catalog when it commits.
+    /// Data: creates shards (blobs: shard, `CloneSource`) for a transaction, which puts their tables into the catalog when it
+    /// commits.
     Clone = 8,
     /// Data: applies writes (blobs: shard, `LoggedWrite`) to such shards, as if they had been committed at commit_ts.
     AmendClone = 9,
-    /// Meta: changes the catalog (blob: 0, edits) whatever is there. What makes a cluster's first catalog, and all DDL of the first release.
+    /// Meta: changes the catalog unconditionally (blob: 0, edits). It creates a cluster's first catalog, and the first release
+    /// used it for all DDL.
     Edit = 16,
     /// Meta: timestamps up to commit_ts may be handed out.
     Bound = 17,
@@ -42,16 +46,16 @@ pub(crate) enum Kind {
     MoveSequence = 18,
     /// Meta: the data group has committed; the decision is no longer needed.
     ForgetDecision = 19,
-    /// Meta: no decision of this transaction to commit will be taken any more.
+    /// Meta: refuses any later decision to commit this transaction.
     RefuseDecision = 20,
-    /// Meta: changes the catalog if its objects are those that the change was made from (blob: group of the data part or 0,
-    /// `CatalogChange`); with the staged flag it is also the decision to commit.
+    /// Meta: changes the catalog if its objects still have the versions on which the change is based (blob: group of the data
+    /// part or 0, `CatalogChange`). With the staged flag, it is also the decision to commit.
     Change = 21,
-    /// Meta: adds a node to the cluster, or renews what is known of it (blob: node, `Member`).
+    /// Meta: adds a node to the cluster, or updates its entry (blob: node, `Member`).
     PutMember = 22,
-    /// Meta: a node is to leave the cluster (blob: node, nothing).
+    /// Meta: marks a node as removed from the cluster (blob: node, nothing).
     RemoveMember = 23,
-    /// Meta: backups of the cluster are in a place (blob: 0, its URL).
+    /// Meta: records a destination that holds backups of the cluster (blob: 0, its URL).
     NoteBackupPlace = 24,
     /// Meta: forgets the changes of the catalog that are older than their retention at commit_ts.
     TrimPast = 25,
@@ -83,19 +87,21 @@ impl Kind {
     }
 }
 
-/// A command, decoded. Its blobs share the entry's memory.
+/// A decoded command. Its blobs share the memory of the log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Command {
     pub(crate) kind: Kind,
-    /// Looked up before anything is checked; 0: none. Rises with time on one leader.
+    /// The request id, which is looked up before any other check to detect a repeated request; 0 if there is none. The ids of one
+    /// leader increase over time.
     pub(crate) request: u64,
     pub(crate) txn: TxnId,
-    /// The term in which it was checked.
+    /// The term in which the leader checked the command.
     pub(crate) term: Term,
     pub(crate) commit_ts: Timestamp,
-    /// There are staged writes (Commit), a data part waits for this decision (Edit), or the rows were never in the log (Publish).
+    /// For Commit: the transaction has staged writes. For Change and Edit: a prepared data part waits for this decision. For
+    /// Publish: the rows were never in the log.
     pub(crate) staged: bool,
-    /// A number (mostly a shard) and bytes.
+    /// Pairs of a tag, which is usually a shard id, and bytes.
     pub(crate) blobs: Vec<(u64, Bytes)>,
 }
 
@@ -112,7 +118,7 @@ impl Command {
         }
     }
 
-    /// Encodes all but what [`Encoded::stamp`] adds.
+    /// Encodes the command. [`Encoded::stamp`] sets the final term, timestamp and checksum later.
     pub(crate) fn encode(&self) -> Encoded {
         let header_len = FIXED_LEN + self.blobs.len() * BLOB_LEN;
         let blob_bytes: usize = self.blobs.iter().map(|(_, bytes)| bytes.len()).sum();
@@ -134,7 +140,7 @@ impl Command {
         Encoded { bytes: out, header_len }
     }
 
-    /// Reads an entry back. Damage is XX001, a kind of a newer version too.
+    /// Decodes a log entry. Fails with XX001 if it is damaged, or has a kind that only a newer version knows.
     pub(crate) fn decode(data: &Bytes) -> Result<Command> {
         Self::parse(data).ok_or_else(|| {
             Error::corrupt("a log entry contains a command that this version does not support")
@@ -174,7 +180,7 @@ impl Command {
     }
 }
 
-/// A command in bytes whose header is not closed yet.
+/// An encoded command whose header still lacks its final term, timestamp and checksum.
 #[derive(Debug)]
 pub(crate) struct Encoded {
     bytes: Vec<u8>,
@@ -186,7 +192,7 @@ impl Encoded {
         self.bytes.len()
     }
 
-    /// Writes term and timestamp and closes the header. Copies nothing: it runs on the Raft thread.
+    /// Writes the term, the timestamp and the header's checksum. It copies nothing, because it runs on the Raft thread.
     pub(crate) fn stamp(mut self, term: Term, commit_ts: Timestamp) -> Bytes {
         self.bytes[TERM_AT..TERM_AT + 8].copy_from_slice(&term.0.to_le_bytes());
         self.bytes[COMMIT_TS_AT..COMMIT_TS_AT + 8].copy_from_slice(&commit_ts.0.to_le_bytes());

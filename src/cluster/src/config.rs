@@ -18,16 +18,17 @@ pub enum Durability {
     Bucket,
 }
 
-/// What a node needs to know.
+/// The settings with which a node is started.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
-    /// Log, checkpoints, identity, and objects unless they are elsewhere.
+    /// The directory for the log, the checkpoints and the node's identity. It also holds the objects unless `object_store` is
+    /// set.
     pub data_dir: PathBuf,
-    /// Where segments go; `None`: `data_dir/objects`.
+    /// The URL of the object store for segments. `None` means `data_dir/objects`.
     pub object_store: Option<String>,
     /// Whether commits wait for the object store.
     pub durability: Durability,
-    /// Bytes of a remote store's objects that are kept in the data folder.
+    /// The most bytes of a remote store's objects that are cached in the data directory.
     pub cache_bytes_max: u64,
     /// The process's memory limit.
     pub memory: Arc<MemoryBudget>,
@@ -35,33 +36,34 @@ pub struct ClusterConfig {
     pub storage: StorageOptions,
     /// Threads for flushes, merges and index builds.
     pub background_threads: usize,
-    /// Data groups made when the cluster is first started.
+    /// The number of data groups that are created when the cluster is first started.
     pub data_groups: u16,
     /// Whether the first databases of a new cluster grant everything to PUBLIC.
     pub open_access: bool,
-    /// A transaction writes chunk entries ahead of its commit once it holds this much.
+    /// A transaction stages its rows in the log ahead of its commit once it has buffered this many bytes.
     pub txn_stage_bytes: usize,
-    /// How long a writer waits for memory before 53400.
+    /// How long a writer waits for memory before it fails with 53400.
     pub write_wait_max: Duration,
-    /// Log bytes since the last checkpoint past which one is taken.
+    /// A checkpoint is taken once the log has grown by this many bytes since the last one.
     pub log_bytes_max: u64,
-    /// The longest row as the log has it; a longer one is refused with 54000.
+    /// The largest size of a row as encoded in the log. A larger row is refused with 54000.
     pub row_bytes_max: usize,
-    /// Where the log is archived beside backups, so that any moment can be restored; `None`: nowhere.
+    /// The destination of the log archive and its backups, for point-in-time recovery. `None` disables archiving.
     pub archive: Option<String>,
-    /// For how long every moment stays restorable from the archive; `None`: nothing is deleted from it.
+    /// How long each point in time stays restorable from the archive. With `None`, nothing is deleted from the archive.
     pub archive_retention: Option<Duration>,
     /// The directories and bucket prefixes from which statements may read files.
     pub import_from: Vec<String>,
     /// The directories and bucket prefixes to which statements may write files.
     pub export_to: Vec<String>,
-    /// Bytes of the disk that rows leave alone, for what makes room again; `None`: 256 MB, and of a small disk a twentieth.
+    /// The bytes of disk space that writes of rows must leave free for the operations that reclaim space. `None` means 256 MB, or
+    /// a twentieth of a small disk.
     pub disk_reserve: Option<u64>,
-    /// How it finds other nodes and is found; `None`: a server without any.
+    /// How this node finds other nodes and is found by them. `None` for a single server.
     pub nodes: Option<NodesConfig>,
 }
 
-/// [`ClusterConfig::row_bytes_max`] unless somebody says otherwise.
+/// The default of [`ClusterConfig::row_bytes_max`].
 pub const ROW_BYTES_MAX: usize = 64 << 20;
 
 impl ClusterConfig {

@@ -1,5 +1,6 @@
-//! The replicated state of a data group: shards, what transactions staged or prepared, recent requests. Applying an entry touches
-//! memory only and cannot fail; an entry that this version cannot read stops the group, by name. Decides nothing: the leader has.
+//! The replicated state of a data group: its shards, the staged and prepared transactions, and the outcomes of recent requests.
+//! Applying an entry touches only memory and cannot fail, because the leader has made all checks beforehand. An entry that this
+//! version cannot read stops the group with an error that names the entry.
 
 use crate::changes::Changes;
 use crate::command::{Command, Kind};
@@ -28,14 +29,15 @@ pub(crate) fn is_temporary(shard: ShardId) -> bool {
     shard.0 >= FIRST_TEMPORARY_SHARD
 }
 
-/// What a group looks like to the rest of its process. Written by the Raft thread.
+/// The state of a data group that the rest of the process sees. The Raft thread updates it.
 #[derive(Debug)]
 pub(crate) struct DataGroup {
     pub(crate) id: GroupId,
     pub(crate) env: Arc<StorageEnv>,
     pub(crate) oracle: Arc<Oracle>,
     shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
-    /// The shards of this node's temporary tables. They are not part of the replicated state, and background maintenance never sees them.
+    /// The shards of this node's temporary tables. They are not part of the replicated state, and background maintenance never
+    /// sees them.
     pub(crate) temporary_shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
     /// The bytes of their rows that are in memory.
     pub(crate) temporary_bytes: AtomicUsize,
@@ -46,25 +48,26 @@ pub(crate) struct DataGroup {
     /// The ids of running and recent transactions, on the leader.
     pub(crate) transaction_ids: Mutex<TransactionIds>,
     last_commit: AtomicU64,
-    /// Told whenever it has changed.
+    /// Notified whenever `last_commit` changes.
     pub(crate) applied: Notify,
     /// Shards whose rows or manifests have changed, or whose jobs have ended.
     pub(crate) changes: Changes,
-    /// Shards that were dropped, and how often the whole state was replaced: who began to read before must not take them for empty.
+    /// The dropped shards. A reader that began before a drop must not take the shard for an empty one. `installs` similarly
+    /// protects readers against a replacement of the whole state.
     gone: Mutex<GoneShards>,
     installs: AtomicU64,
-    /// Transactions with rows here that are not committed, with the shards they have rows in.
+    /// The transactions that have uncommitted rows in this group, with the shards that hold those rows.
     unresolved: Mutex<BTreeMap<TxnId, Unresolved>>,
-    /// The term in which this replica leads; 0: it does not.
+    /// The term in which this replica is the leader, or 0 if it is not the leader.
     pub(crate) term: watch::Sender<Term>,
     pub(crate) undecided_publishes: UndecidedPublishes,
-    /// Told whenever a prepared transaction ends. Those who wait go on in the order in which they came.
+    /// Notified whenever a prepared transaction ends. Waiters resume in the order of their arrival.
     resolved: Notify,
     pub(crate) outcomes: Arc<Outcomes>,
     pub(crate) leases: Arc<Leases>,
-    /// No other node votes.
+    /// Whether this node is the group's only voter.
     pub(crate) is_sole_voter: AtomicBool,
-    /// Shards that were dropped, for followers to delete the objects of; the leader does so itself.
+    /// The dropped shards whose objects a follower still has to delete. The leader deletes its objects without this list.
     dropped: Mutex<Vec<Arc<Shard>>>,
     failure: Mutex<Option<Error>>,
 }
@@ -73,7 +76,7 @@ pub(crate) struct DataGroup {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Unresolved {
     pub(crate) shards: BTreeSet<ShardId>,
-    /// It is waiting for the meta group's decision.
+    /// Whether the transaction is waiting for the meta group's decision.
     pub(crate) prepared: bool,
     /// The last term in which it wrote.
     pub(crate) term: Term,
@@ -108,7 +111,7 @@ impl DataGroup {
         })
     }
 
-    /// Everything at or below it is applied, so it may be read at.
+    /// The timestamp of the last applied commit. All earlier commits are applied too, so a snapshot may read at it.
     pub(crate) fn last_commit(&self) -> Timestamp {
         Timestamp(self.last_commit.load(Ordering::Acquire))
     }
@@ -118,12 +121,12 @@ impl DataGroup {
         self.successors.trim(self.leases.oldest(|| self.last_commit()));
     }
 
-    /// XX001 if the log could not be applied: nothing here may be read or written any more.
+    /// Fails with XX001 if the log could not be applied. The group may then no longer be read or written.
     pub(crate) fn check(&self) -> Result<()> {
         self.failure.lock().clone().map_or(Ok(()), Err)
     }
 
-    /// The term to check a transaction in. 57P03 on a node that does not lead.
+    /// The term in which to check a transaction. Fails with 57P03 if this node is not the leader.
     pub(crate) fn leader_term(&self) -> Result<Term> {
         self.check()?;
         match *self.term.borrow() {
@@ -140,12 +143,12 @@ impl DataGroup {
         shards.read().get(&id).cloned()
     }
 
-    /// Whether a shard was there and is no more.
+    /// Whether a shard has been dropped.
     pub(crate) fn has_dropped(&self, id: ShardId) -> bool {
         self.gone.lock().0.contains(&id)
     }
 
-    /// How often a snapshot of the leader has taken the place of all that was here.
+    /// How often a Raft snapshot has replaced the whole state of this replica.
     pub(crate) fn installs(&self) -> u64 {
         self.installs.load(Ordering::Acquire)
     }
@@ -154,7 +157,7 @@ impl DataGroup {
         self.shards.read().values().cloned().collect()
     }
 
-    /// All shards and their objects are to be looked after again.
+    /// Marks all shards as changed, so that background maintenance examines them and their objects again.
     pub(crate) fn note_changed(&self) {
         self.changes.note_all();
         self.shards.read().keys().for_each(|shard| self.env.note_changed(*shard));
@@ -186,11 +189,12 @@ impl DataGroup {
     }
 }
 
-/// Shards that were dropped, the last ones: ids are not used twice.
+/// The most recently dropped shards. Shard ids are never reused.
 #[derive(Debug, Default)]
 struct GoneShards(BTreeSet<ShardId>);
 
-/// So many are dropped in the time that anybody takes from a look at the catalog to the tables in it.
+/// The number of dropped shards that are remembered. It must cover all drops between a statement's look at the catalog and its
+/// access to the tables.
 const GONE_MAX: usize = 65_536;
 
 impl GoneShards {
@@ -202,7 +206,7 @@ impl GoneShards {
     }
 }
 
-/// The group's small state: what is not in shards.
+/// The part of the group's state that is not stored in its shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Small {
     last_commit: Timestamp,
@@ -223,7 +227,7 @@ impl DataMachine {
         Box::new(DataMachine { group, shards: BTreeMap::new(), small: Small::default() })
     }
 
-    /// A shard, made when a transaction first writes to it.
+    /// Returns a shard, and creates it when a transaction first writes to it.
     fn shard(&mut self, id: ShardId) -> &Arc<Shard> {
         self.shards.entry(id).or_insert_with(|| {
             let shard = Shard::new(id, self.group.env.clone());
@@ -268,7 +272,8 @@ impl DataMachine {
     fn commit(&mut self, command: &Command) -> Result<Outcome> {
         let mut writes = decode_writes(command)?;
         let staged = self.small.unresolved.get(&command.txn).cloned();
-        // A commit whose staged rows were aborted, or that would not rise above what is applied, must not half happen.
+        // A commit must not be partly applied, so it is refused if its staged rows were aborted or its timestamp is not above the
+        // last commit's.
         if command.commit_ts <= self.small.last_commit || command.staged && staged.is_none() {
             return Ok(Outcome::Refused);
         }
@@ -280,7 +285,7 @@ impl DataMachine {
             self.group.changes.note(id);
         }
         self.small.last_commit = command.commit_ts;
-        // All shards have it: from here on it may be read.
+        // All shards have the commit now, so snapshots may read at its timestamp.
         self.group.last_commit.store(command.commit_ts.0, Ordering::Release);
         self.group.applied.notify_waiters();
         if command.staged {
@@ -384,7 +389,7 @@ impl DataMachine {
     }
 }
 
-/// All that a snapshot holds.
+/// The contents of a Raft snapshot.
 type State = (Small, BTreeMap<ShardId, Arc<Shard>>);
 
 fn decode_state(env: &Arc<StorageEnv>, snapshot: &[u8]) -> Result<State> {
@@ -397,7 +402,7 @@ fn decode_state(env: &Arc<StorageEnv>, snapshot: &[u8]) -> Result<State> {
     Ok((small, shards))
 }
 
-/// The objects that a group's state names.
+/// The objects to which a group's encoded state refers.
 pub(crate) fn objects_of_state(state: &[u8]) -> Result<Vec<ObjectRef>> {
     let parts = crate::state_bytes::decode(STATE_MAGIC, state)?;
     let objects =
@@ -473,7 +478,7 @@ impl StateMachine for DataMachine {
     fn leadership(&mut self, event: Leadership) {
         let term = match event {
             Leadership::BecameLeader { term } => {
-                // An earlier leader may have stamped more than the bound here says.
+                // An earlier leader may have used commit timestamps above the bound that this node knows.
                 self.group.oracle.raise_commits(self.small.last_commit);
                 self.group.undecided_publishes.note_applied(term);
                 term

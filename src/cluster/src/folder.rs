@@ -1,10 +1,11 @@
-//! The data folder: one process at a time, one format version, one node. Knows what lies where, not what is in it.
+//! Creates, locks and lays out the data directory. A directory belongs to one node, has one format version, and is used by one
+//! process at a time. Other modules interpret the contents of its subdirectories.
 //!
-//! `VERSION` is text: a title line, then `format`, `node` and `groups` with a number each, then the crc32c of what is before it.
-//! `groups 0`: the first start did not get to its end, so what is there was never used. Of a node that has joined another's cluster there are
-//! `cluster` and `replica`, too, and the format is 2.
+//! `VERSION` is a text file: a title line, then `format`, `node` and `groups` with a number each, then the crc32c of the
+//! preceding lines. `groups 0` means that the first start did not finish, so the directory's contents were never used. A node
+//! that has joined another node's cluster also has the lines `cluster` and `replica`, and format 2.
 //!
-//! `outdated` has the log and the checkpoints of a folder that was an older copy of itself. Nothing reads it.
+//! `outdated` holds the log and the checkpoints of a directory that turned out to be an older copy of itself. Nothing reads it.
 
 mod rehearsal;
 pub(crate) mod stamp;
@@ -16,40 +17,40 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-/// The file that says which history record this folder last wrote to the object store.
+/// The file that says which history record this directory's node last wrote to the object store.
 pub(crate) const HISTORY_FILE: &str = "HISTORY";
 
-/// What a node has that has joined another's cluster; all others have 1.
+/// The format of a node that has joined another node's cluster. All other nodes have format 1.
 const FORMAT: u64 = 2;
 const TITLE: &str = "Quiver data folder";
-/// A file in a folder that a restore has not finished.
+/// The file that marks a directory whose restore has not finished.
 pub(crate) const RESTORING: &str = "RESTORING";
-/// Where an outdated log and its checkpoints go.
+/// The subdirectory to which an outdated log and its checkpoints are moved.
 const ASIDE: &str = "outdated";
 const PARTS: [&str; 2] = ["raft", "checkpoints"];
 
-/// A locked data folder.
+/// A locked data directory.
 #[derive(Debug)]
 pub(crate) struct Folder {
     dir: PathBuf,
     pub(crate) node: NodeId,
-    /// Groups, the meta group included; 0 before the first start is complete.
+    /// The number of groups, including the meta group. It is 0 until the first start is complete.
     pub(crate) groups: u64,
-    /// The cluster that it has joined.
+    /// The cluster that this node has joined, unless the node founded its cluster.
     pub(crate) joined: Option<Joined>,
     lock: File,
 }
 
-/// Another node's cluster, and this node's place in it.
+/// A cluster that another node founded, and this node's replica id in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Joined {
-    /// The id of the node that began it.
+    /// The id of the node that founded the cluster.
     pub(crate) cluster: u64,
     pub(crate) replica: ReplicaId,
 }
 
 impl Folder {
-    /// Opens or makes the folder and locks it against a second process.
+    /// Opens or creates the directory, and locks it against a second process.
     pub(crate) fn open(dir: &Path) -> Result<Folder> {
         std::fs::create_dir_all(dir).map_err(|cause| cannot("create data directory", dir, cause))?;
         let lock = lock(dir)?;
@@ -73,41 +74,42 @@ impl Folder {
         Ok(Folder { dir: dir.to_owned(), node, groups, joined, lock })
     }
 
-    /// Makes a new folder for a node that has an id already. It can be opened once [`Folder::set_groups`] has been called.
+    /// Creates a new directory for a node that already has an id. It can be opened once [`Folder::set_groups`] has been called.
     pub(crate) fn make(dir: &Path, node: NodeId) -> Result<Folder> {
         std::fs::create_dir_all(dir).map_err(|cause| cannot("create data directory", dir, cause))?;
         let lock = lock(dir)?;
         Ok(Folder { dir: dir.to_owned(), node, groups: 0, joined: None, lock })
     }
 
-    /// Frees the disk space that is kept for the log.
+    /// Frees the disk space that is reserved for the log.
     pub(crate) fn give_up_reserve(&self) -> Result<()> {
         let path = self.dir.join("RESERVE");
         std::fs::remove_file(&path).map_err(|cause| cannot("remove", &path, cause))
     }
 
-    /// The first start is complete.
+    /// Records the number of groups, which marks the first start as complete.
     pub(crate) fn set_groups(&mut self, groups: u64) -> Result<()> {
         write(&self.dir, self.node, groups, self.joined)?;
         self.groups = groups;
         Ok(())
     }
 
-    /// Gives a folder that was never used the id of another node.
+    /// Assigns another node's id to a directory that was never used.
     pub(crate) fn set_node(&mut self, node: NodeId) -> Result<()> {
         write(&self.dir, node, self.groups, self.joined)?;
         self.node = node;
         Ok(())
     }
 
-    /// The folder is that of a node which joins another's cluster.
+    /// Records that this node joins another node's cluster.
     pub(crate) fn set_joined(&mut self, joined: Joined) -> Result<()> {
         write(&self.dir, self.node, self.groups, Some(joined))?;
         self.joined = Some(joined);
         Ok(())
     }
 
-    /// The folder becomes that of a new node, which joins the cluster that the old one was in. Its objects stay: they do not change.
+    /// Turns the directory into that of a new node, which joins the old node's cluster. The objects stay, because they are
+    /// immutable.
     pub(crate) fn begin_anew(&mut self, node: NodeId, joined: Joined) -> Result<()> {
         let aside = self.dir.join(ASIDE);
         let set_aside = || {
@@ -126,14 +128,15 @@ impl Folder {
         Ok(())
     }
 
-    /// When it was made, in nanoseconds since 1970; 0 if the file system does not say. Whoever copies files cannot copy this.
+    /// The creation time of the directory's lock file in nanoseconds since 1970, or 0 if the file system does not report it. A
+    /// copy of the directory cannot have the same creation time.
     pub(crate) fn made(&self) -> u64 {
         let made = self.lock.metadata().and_then(|metadata| metadata.created());
         let since = made.ok().and_then(|made| made.duration_since(UNIX_EPOCH).ok());
         since.map_or(0, |since| since.as_nanos() as u64)
     }
 
-    /// The cluster that it belongs to: another node's, or the one that began here.
+    /// The id of this node's cluster, which is the id of the node that founded it.
     pub(crate) fn cluster(&self) -> u64 {
         self.joined.map_or(self.node.0, |joined| joined.cluster)
     }
@@ -154,7 +157,7 @@ impl Folder {
         self.dir.join("cache")
     }
 
-    /// Lets another process open it.
+    /// Unlocks the directory, so that another process can open it.
     pub(crate) fn unlock(&self) {
         if let Err(error) = FileExt::unlock(&self.lock) {
             tracing::warn!(
@@ -165,12 +168,12 @@ impl Folder {
     }
 }
 
-/// An id that no other node has.
+/// Generates a unique node id.
 pub(crate) fn new_node() -> NodeId {
     NodeId(uuid::Uuid::new_v4().as_u64_pair().0.max(1))
 }
 
-/// A crash came while a folder was made that of a new node, which it is not yet.
+/// Moves the log and the checkpoints back if a crash interrupted `begin_anew` before the directory got its new identity.
 fn put_back(dir: &Path) -> Result<()> {
     for part in PARTS {
         let (aside, place) = (dir.join(ASIDE).join(part), dir.join(part));
@@ -191,7 +194,7 @@ fn cannot(verb: &str, path: &Path, cause: std::io::Error) -> Error {
     }
 }
 
-/// Makes and locks the folder of a node without state, which has a cache and nothing else. Returns the lock and the cache's path.
+/// Creates and locks the directory of a stateless node, which holds only a cache. Returns the lock and the cache's path.
 pub(crate) fn open_cache_only(dir: &Path) -> Result<(File, PathBuf)> {
     std::fs::create_dir_all(dir).map_err(|cause| cannot("create data directory", dir, cause))?;
     if dir.join("VERSION").exists() {
@@ -216,7 +219,7 @@ fn lock(dir: &Path) -> Result<File> {
     }
 }
 
-/// A folder without VERSION that has other things in it is somebody else's, or damaged.
+/// Refuses a directory that has files but no VERSION. It belongs to something else, or is damaged.
 fn refuse_foreign(dir: &Path) -> Result<()> {
     let entries = std::fs::read_dir(dir).map_err(|cause| cannot("read", dir, cause))?;
     for entry in entries {
@@ -260,7 +263,7 @@ fn parse(text: &str, path: &Path) -> Result<(NodeId, u64, Option<Joined>)> {
     if text.lines().next() != Some(TITLE) {
         return Err(damaged());
     }
-    // Before the checksum: a newer version may compute another.
+    // The format is checked before the checksum, because a newer version may compute the checksum differently.
     let format = number("format")?;
     if format > FORMAT {
         return Err(Error::new(
@@ -335,7 +338,7 @@ mod tests {
         let folder = Folder::open(dir.path()).unwrap();
         assert_eq!((folder.node, folder.groups, folder.joined), (new, 0, Some(joined)));
         assert!(!folder.raft().exists());
-        // As if the power had gone before the last step.
+        // Simulates a power failure before the last step.
         write(dir.path(), old, 3, None).unwrap();
         drop(folder);
         assert!(Folder::open(dir.path()).unwrap().raft().exists());

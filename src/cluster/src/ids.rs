@@ -27,7 +27,7 @@ impl IdAllocator {
         }
     }
 
-    /// Oids and shard ids go on above what the catalog says and what a crash left in a data group.
+    /// Raises the next oid and shard id above those in the catalog, and above the shards that a crash has left in a data group.
     pub(crate) fn raise_counters(&self) {
         let catalog = self.replica.meta.catalog();
         self.next_oid.fetch_max(catalog.next_oid.max(FIRST_USER_OID), Ordering::Relaxed);
@@ -36,7 +36,7 @@ impl IdAllocator {
         self.next_shard.fetch_max(catalog.next_shard.max(used), Ordering::Relaxed);
     }
 
-    /// Row ids that no other row of the shard has or will have.
+    /// Returns the first of `count` consecutive row ids that no other row of the shard has or will have.
     pub(crate) fn allocate_rows(&self, group: &DataGroup, shard: ShardId, count: u64) -> RowId {
         let used = group.shard(shard).map_or(RowId(0), |shard| shard.max_row_id());
         let mut next_rows = self.next_rows.lock();
@@ -67,7 +67,7 @@ impl IdAllocator {
         }
     }
 
-    /// Another leader may have allocated row ids since this node last led.
+    /// Forgets the next row ids, because another leader may have allocated some since this node was last the leader.
     pub(crate) fn forget_all_rows(&self) {
         self.next_rows.lock().clear();
     }

@@ -1,4 +1,5 @@
-//! Keys of rows on their way in: their bytes and hashes, duplicates among them, their shard, and how an error shows them.
+//! Computes the keys of rows that are being written: their bytes and hashes, the shard of each row, and the errors that report
+//! duplicates.
 
 use crate::layout::unique_indexes;
 use arrow::array::{Array, ArrayRef, AsArray};
@@ -20,9 +21,9 @@ use quiver_text::{Query, Vector};
 #[derive(Debug)]
 pub(crate) struct KeyValues {
     pub(crate) def: KeyDef,
-    /// One array a key column.
+    /// One array for each key column.
     pub(crate) values: Vec<ArrayRef>,
-    /// One a row: bytes and hash; `None` where a value is NULL, as such a row conflicts with nothing.
+    /// The bytes and the hash of each row's key. `None` if the key contains a NULL, because such a row conflicts with no other.
     pub(crate) encoded: Vec<Option<(Vec<u8>, u64)>>,
 }
 
@@ -31,7 +32,7 @@ impl KeyValues {
         KeyValues::of(def, columns(layout, batch, &def.columns)?, batch.num_rows())
     }
 
-    /// Of so many rows, with one array a key column.
+    /// Encodes the keys of `rows` rows. `values` has one array for each key column.
     pub(crate) fn of(def: &KeyDef, values: Vec<ArrayRef>, rows: usize) -> Result<KeyValues> {
         let mut encoded = Vec::with_capacity(rows);
         let encoder = KeyEncoder::new(&values)?;
@@ -68,7 +69,7 @@ pub(crate) fn columns(layout: &TableLayout, batch: &RecordBatch, ids: &[ColumnId
     ids.iter().map(position).collect()
 }
 
-/// Which of the table's shards each row belongs to, by position. Rows of a table without a shard key go to the first.
+/// For each row, the position of its shard among the table's shards. Rows of a table without a shard key go to the first shard.
 pub(crate) fn shard_positions(
     table: &Table,
     layout: &TableLayout,
@@ -128,7 +129,7 @@ pub(crate) fn duplicate_key(table: &Table, schema: &str, key: &KeyValues, row: u
     .with_constraint(name)
 }
 
-/// `could not create unique index …` for a row whose key an earlier one has.
+/// `could not create unique index …` for a row that has the same key as an earlier row.
 pub(crate) fn cannot_create(table: &Table, schema: &str, key: &KeyValues, row: usize) -> Error {
     let name = index_name(table, key.def.id);
     Error::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""))
@@ -141,7 +142,7 @@ fn index_name(table: &Table, index: IndexId) -> &str {
     unique_indexes(table).find(|candidate| candidate.id == index).map_or("?", |index| &index.name)
 }
 
-/// `(a, b)=(1, x)`.
+/// Formats a key as `(a, b)=(1, x)`.
 fn shown(table: &Table, key: &KeyValues, row: usize) -> String {
     let index = unique_indexes(table).find(|index| index.id == key.def.id);
     if let Some(index) = index.filter(|index| index.columns.len() == key.values.len()) {
@@ -210,7 +211,7 @@ fn shown_range(kind: &quiver_base::ranges::RangeKind, range: &Range) -> Option<S
     Some(range.text([&lower, &upper]))
 }
 
-/// The types whose text forms Arrow does not know; `None` for all others.
+/// Formats a value of a type whose text form Arrow does not know. Returns `None` for all other types.
 fn shown_encoded(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
     let list = |items: ArrayRef| {
         let items = arrow::compute::cast(&items, &DataType::Float32).ok()?;

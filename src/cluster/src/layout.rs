@@ -1,4 +1,4 @@
-//! A catalog table as storage wants it described. Layouts are kept by table, as long as the table stays the same.
+//! Translates a catalog table into the layout that the storage engine needs, and caches the layout until the table changes.
 
 mod definitions;
 mod expiry_rules;
@@ -25,14 +25,14 @@ use quiver_storage::{
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-/// Layouts by table. An entry is used only if the table's columns, indexes and options are the very same: a rolled-back ALTER may have
-/// used the same version number. Mostly it is the same table, which is quicker to see.
+/// The cache of layouts by table. An entry is used only if the table's columns, indexes and options are identical, because a
+/// rolled-back ALTER may have used the same version number. Comparing pointers is the fast path for the usual case.
 #[derive(Debug, Default)]
 pub struct Layouts {
     entries: Mutex<HashMap<TableId, Vec<Entry>>>,
     compiler: OnceLock<Arc<dyn IndexCompiler>>,
     expiry_rules: ExpiryRules,
-    /// Whoever reads a table has asked for its layout.
+    /// The usage counters. They live here because every reader of a table has access to the layouts.
     pub(crate) usage: Usage,
 }
 
@@ -43,29 +43,29 @@ struct Entry {
     definition: Arc<OnceLock<Arc<Definition>>>,
 }
 
-/// How many tables' layouts are kept.
+/// The most tables whose layouts are cached.
 const LAYOUTS_MAX: usize = 65_536;
-/// How many layouts are kept for one oid. The copies of a template and the past versions of a table share it.
+/// The most layouts that are cached for one oid. The copies of a template and the past versions of a table share an oid.
 const VARIANTS_MAX: usize = 8;
 
-/// Which values of a row an index has.
+/// A value that an index computes from a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyPart {
-    /// One of its keys. The first one of a unique index is NULL for rows that are not in it.
+    /// The key at this position. The first key of a unique index is NULL for rows that are not in the index.
     One(usize),
-    /// The first one, of any row: what rows are found by.
+    /// The first key, computed for every row. Look-ups use this value.
     First,
-    /// All keys in one, in which NULLs are equal.
+    /// All keys combined into one value, in which NULLs are equal.
     All,
     /// True for the rows that a partial index has, NULL for others.
     Condition,
 }
 
-/// Says what is in an index that is over more, or less, than a column: over an expression, or over some rows.
+/// Compiles the expressions of expression indexes and the predicates of partial indexes.
 pub trait IndexCompiler: Send + Sync + fmt::Debug {
-    /// What computes keys of a btree or hash index.
+    /// Compiles the function that computes one part of an index's keys.
     fn compile_key(&self, table: &Table, index: &Index, part: KeyPart) -> Result<Arc<dyn ComputedValues>>;
-    /// What the index of this table is over.
+    /// Compiles the values and the rows that a vector index covers.
     fn compile(&self, table: &Table, index: &Index) -> Result<Indexed>;
     /// Whether an index names an object that it does not carry, so that only a replica can compile it.
     fn needs_catalog(&self, _table: &Table, _index: &Index) -> bool {
@@ -74,9 +74,9 @@ pub trait IndexCompiler: Send + Sync + fmt::Debug {
 }
 
 impl Layouts {
-    /// From now on indexes over expressions can be told of. The first one called counts.
+    /// Installs the compiler, so that layouts can describe expression indexes. Only the first call has an effect.
     pub(crate) fn set_compiler(&self, compiler: Arc<dyn IndexCompiler>) {
-        // A second one would say the same.
+        // A second compiler would give the same results.
         let _ = self.compiler.set(compiler);
     }
 
@@ -102,7 +102,8 @@ impl Layouts {
         }
         let (layout, is_whole) = self.build(table);
         let layout = Arc::new(layout);
-        // Background maintenance may ask before there is a compiler. What it is told then must not stay.
+        // Background maintenance may ask for a layout before the compiler is installed. Such an incomplete layout must not be
+        // cached.
         if !is_whole {
             return layout;
         }
@@ -117,7 +118,8 @@ impl Layouts {
         layout
     }
 
-    /// A table that has a layout. Returns `None` if the layout is no longer kept, or if an index expression could not be compiled.
+    /// The table to which a layout belongs. Returns `None` if the layout is no longer cached, or if an index expression could not
+    /// be compiled.
     pub(crate) fn table_of(&self, table: TableId, layout: &Arc<TableLayout>) -> Option<Arc<Table>> {
         let entries = self.entries.lock();
         entries
@@ -127,7 +129,7 @@ impl Layouts {
             .map(|entry| entry.table.clone())
     }
 
-    /// The layout, and whether all that the indexes are over could be read.
+    /// Builds the layout, and returns whether all index expressions could be compiled.
     fn build(&self, table: &Table) -> (TableLayout, bool) {
         let mut is_whole = true;
         let live = table.columns.iter().filter(|column| !column.dropped);
@@ -199,7 +201,7 @@ impl Layouts {
             partition_key: table.partition_key(),
             expires: table.expiration().is_some(),
         };
-        // After all others: manifests name computed columns by ids that depend on those before them.
+        // These come after all others, because manifests refer to computed columns by ids that depend on the earlier columns.
         for index in table.indexes.iter().filter(|index| !table.sort_keys(index).is_empty()) {
             is_whole &= self.compiler.get().is_some()
                 || index.is_plain() && !index.columns.iter().any(|key| is_computed(table, key));
@@ -212,7 +214,8 @@ impl Layouts {
         (layout, is_whole)
     }
 
-    /// Declares an index if it is a BM25 index, with the columns that it computes. Returns false if an expression cannot be compiled.
+    /// Declares an index if it is a BM25 index, with the columns that it computes. Returns false if an expression cannot be
+    /// compiled.
     fn add_text_index(&self, table: &Table, index: &Index, layout: &mut TableLayout) -> bool {
         let (Some(definition), Some(key)) = (index.text_index(), index.columns.first()) else { return true };
         let mut is_whole = true;
@@ -234,7 +237,8 @@ impl Layouts {
         is_whole
     }
 
-    /// The order that an index has its rows in; `None` if there is none, or an expression cannot be compiled. Adds the columns that it computes.
+    /// The sort order of an index's rows, or `None` if it has none or an expression cannot be compiled. Adds the index's computed
+    /// columns to the layout.
     fn order(&self, table: &Table, index: &Index, layout: &mut TableLayout) -> Option<OrderDef> {
         let mut computed = |part| {
             let (column, is_read) = self.computed(table, index, part, &layout.computed);
@@ -268,7 +272,7 @@ impl Layouts {
         part: KeyPart,
         others: &[ComputedColumn],
     ) -> (ComputedColumn, bool) {
-        /// Above all that stored columns have.
+        /// The lowest id of a computed column, which is above the ids of all stored columns.
         const FIRST: u32 = 1 << 14;
         let ty = match part {
             KeyPart::All => SqlType::Bytea,
@@ -359,7 +363,7 @@ fn key_type(table: &Table, key: &KeyColumn) -> SqlType {
     if is_document(table, key) { SqlType::Bytea } else { table.type_of_key(key) }
 }
 
-/// What a key of a gin or gist index has an entry for.
+/// The kind of entries that a gin or gist index holds for a key.
 fn inverted_kind(table: &Table, key: &KeyColumn) -> LookupKind {
     match (key.class.as_deref(), key_type(table, key)) {
         (Some("gin_trgm_ops" | "gist_trgm_ops"), _) => LookupKind::Trigrams,
@@ -370,8 +374,8 @@ fn inverted_kind(table: &Table, key: &KeyColumn) -> LookupKind {
     }
 }
 
-/// Whether an expression or the predicate of an index may compute with numerics, whose digits and scales were different up to release
-/// 2da26a9. The answer is part of the format. A needless yes only costs a second build of the files.
+/// Whether an expression or the predicate of an index may compute with numerics, whose digits and scales were different up to
+/// release 2da26a9. The answer is part of the format. A needless yes only costs a second build of the files.
 fn may_compute_numerics(table: &Table, index: &Index) -> bool {
     let is_numeric = |ty: &SqlType| match ty {
         SqlType::Array(item) => matches!(**item, SqlType::Numeric(_)),
@@ -403,7 +407,7 @@ impl ComputedValues for TrimmedDocuments {
     }
 }
 
-/// Keys that nothing computes: rows cannot be written, rather than go unchecked.
+/// Stands in for a key expression that could not be compiled, so that writes fail instead of going unchecked.
 #[derive(Debug)]
 struct Unreadable(String);
 
@@ -417,7 +421,7 @@ impl ComputedValues for Unreadable {
     }
 }
 
-/// The indexes that allow a key once.
+/// The unique btree indexes of a table.
 pub(crate) fn unique_indexes(table: &Table) -> impl Iterator<Item = &Index> {
     table.indexes.iter().filter(|index| index.unique && index.method == IndexMethod::BTree)
 }
@@ -436,13 +440,14 @@ fn missing_digest(table: &Table) -> u64 {
     })
 }
 
-/// The value that older rows would have if `missing` of the column were this text. Not every text form of every type can be read here.
+/// The value that older rows would have if the column's `missing` were this text. Some text forms of some types cannot be parsed
+/// here.
 pub fn read_missing(column: &Column, text: &str) -> Result<ArrayRef> {
     parse(&column.ty, text)
 }
 
-/// One row from a value's text form. The value was evaluated when the column was added, so text that cannot be read is not
-/// expected; it reads as NULL.
+/// Parses a value's text form into an array of one row. The value was evaluated when the column was added, so the text should
+/// always be valid. If it is not, the value is NULL.
 fn missing_value(ty: &SqlType, text: &str) -> ArrayRef {
     parse(ty, text).unwrap_or_else(|error| {
         tracing::error!(
@@ -454,7 +459,7 @@ fn missing_value(ty: &SqlType, text: &str) -> ArrayRef {
     })
 }
 
-/// PostgreSQL's text form of one value as an array of one row.
+/// Parses PostgreSQL's text form of one value into an array of one row.
 fn parse(ty: &SqlType, text: &str) -> Result<ArrayRef> {
     let data_type = ty.arrow_type();
     Ok(match (&data_type, ty) {
@@ -492,7 +497,7 @@ fn cast(array: &dyn Array, to: &DataType) -> Result<ArrayRef> {
     Ok(cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })?)
 }
 
-/// `{1:1.5,3:2}/5`.
+/// Parses a sparse vector such as `{1:1.5,3:2}/5`.
 fn sparsevec(text: &str) -> Option<Vec<u8>> {
     let (elements, dim) = text.strip_prefix('{')?.split_once("}/")?;
     let read = |element: &str| {
@@ -503,7 +508,7 @@ fn sparsevec(text: &str) -> Option<Vec<u8>> {
     Some(quiver_base::sparse::encode(dim.parse().ok()?, &elements.collect::<Option<Vec<_>>>()?))
 }
 
-/// `101`.
+/// Parses a bit string such as `101`.
 fn bits(text: &str) -> Vec<u8> {
     let mut packed = vec![0_u8; text.len().div_ceil(8)];
     for (at, digit) in text.bytes().enumerate() {
@@ -512,11 +517,11 @@ fn bits(text: &str) -> Vec<u8> {
     quiver_base::bits::encode(text.len() as u32, &packed)
 }
 
-/// `[1,2]` of a vector, `{1,2}` of an array without quotes.
+/// Parses a vector such as `[1,2]`, or an array without quotes such as `{1,2}`.
 fn parse_list(ty: &SqlType, data_type: &DataType, text: &str) -> Result<ArrayRef> {
     let item = match ty {
         SqlType::Array(item) => (**item).clone(),
-        // Items of halfvec are read as single floats, as Arrow reads no half floats.
+        // The elements of a halfvec are parsed as single-precision floats, because Arrow cannot parse half-precision ones.
         _ => SqlType::Float4,
     };
     let inner = text.trim().trim_start_matches(['[', '{']).trim_end_matches([']', '}']);

@@ -1,4 +1,5 @@
-//! Who reads at which timestamp: what background work must keep readable. A reader that stays past its lease loses it.
+//! Tracks the timestamps of active snapshots, which background maintenance must keep readable. A snapshot's lease expires after a
+//! fixed time.
 
 use crate::running::RunningTransactions;
 use parking_lot::Mutex;
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 /// How long a snapshot may be read.
 pub(crate) const LEASE_MAX: Duration = Duration::from_secs(3_600);
 
-/// Live reads of one group.
+/// The leases of one group's active snapshots.
 #[derive(Debug)]
 pub(crate) struct Leases {
     state: Mutex<State>,
@@ -34,7 +35,8 @@ impl Leases {
         Leases { state: Mutex::default(), lease_max }
     }
 
-    /// A lease on what `now` gives. No background work computes the oldest read in between.
+    /// Takes a lease on the timestamp that `now` returns. `now` runs under the lock, so background maintenance cannot compute the
+    /// oldest snapshot in between.
     pub(crate) fn take(self: &Arc<Self>, now: impl FnOnce() -> Timestamp) -> Lease {
         let mut state = self.state.lock();
         let read_ts = now();
@@ -45,7 +47,7 @@ impl Leases {
         Lease { leases: self.clone(), read_ts, running: OnceLock::new(), id, until }
     }
 
-    /// The oldest timestamp that somebody reads at, or what `now` gives. Lapsed leases are gone.
+    /// The oldest leased timestamp, or the result of `now` if that is older. Expired leases are dropped first.
     pub(crate) fn oldest(&self, now: impl FnOnce() -> Timestamp) -> Timestamp {
         let mut state = self.state.lock();
         self.drop_lapsed(&mut state);
@@ -71,7 +73,7 @@ impl Leases {
     }
 }
 
-/// One read's right to its timestamp.
+/// A snapshot's right to read at its timestamp.
 #[derive(Debug)]
 pub(crate) struct Lease {
     leases: Arc<Leases>,
@@ -83,12 +85,12 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Whether nearly all of its time is left.
+    /// Whether nearly all of the lease's time is left.
     pub(crate) fn is_new(&self) -> bool {
         self.until.saturating_duration_since(Instant::now()) > self.leases.lease_max / 16 * 15
     }
 
-    /// 72000 past its time.
+    /// Fails with 72000 if the lease has expired.
     pub(crate) fn check(&self) -> Result<()> {
         if Instant::now() < self.until {
             return Ok(());

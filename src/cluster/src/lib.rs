@@ -1,17 +1,19 @@
-//! Joins Raft with storage: the replicated catalog, shards with leaders, transactions, locks and background maintenance.
-//! The only crate that sees both. Knows no SQL text, no DataFusion and no wire protocol.
+//! Joins Raft with storage: the replicated catalog, shards, transactions, locks and background maintenance. It is the only crate
+//! that uses both. It does not deal with SQL text, DataFusion or the wire protocol.
 //!
-//! A node holds the meta group (`meta`: catalog, timestamp bound, decisions, sequences) and data groups (`data`: shards, what
-//! transactions have staged). Both are state machines: they change only when the log says so (`command`), touch memory only, and
-//! cannot fail. Everything that can be refused is refused before, on the leader:
+//! A node holds the meta group (`meta`: catalog, timestamp bound, commit decisions, sequences) and data groups (`data`: shards,
+//! staged rows). Both are state machines. They change only by applying log entries (`command`), which touches only memory and
+//! cannot fail. The leader makes all checks before it proposes an entry:
 //!
-//! 1. [`Txn::begin_statement`] takes a catalog and a timestamp that belong together, and a lease on it (`leases`).
-//! 2. Writes lock (`locks`), are checked against the newest committed rows (`keys`), and wait in the session (`txn`); past
-//!    a few MiB they go ahead into the log, invisible.
-//! 3. [`Txn::commit`] proposes one entry (`proposer`); the Raft thread stamps it with the next timestamp (`oracle`). With DDL and rows
-//!    together it is a prepare, a decision and a commit (decision record 6).
-//! 4. Apply makes the rows visible; then locks are freed. Each command names the term it was checked in: in another one it does nothing.
-//! 5. `maintenance` flushes, merges and indexes in the background, through `Publish` entries. `recovery` ends what a crash left open.
+//! 1. [`Txn::begin_statement`] takes a catalog and a timestamp that belong together, and a lease on the timestamp (`leases`).
+//! 2. Writes take locks (`locks`), are checked against the newest committed rows (`keys`), and are buffered in the session
+//!    (`txn`). Beyond a few MiB, they are staged in the log, where they stay invisible.
+//! 3. [`Txn::commit`] proposes one entry (`proposer`), and the Raft thread stamps it with the next timestamp (`oracle`). A
+//!    transaction with both DDL and rows uses two-phase commit: a prepare, a decision and a commit.
+//! 4. Applying the entry makes the rows visible, and then releases the locks. Each command names the term in which it was
+//!    checked, and has no effect in another term.
+//! 5. `maintenance` flushes, merges and builds indexes in the background, through `Publish` entries. `recovery` resolves the
+//!    transactions that a crash has left open.
 
 mod archive_monitor;
 mod backup;

@@ -51,7 +51,7 @@ impl LinkList {
         self.runs.push(PackedRun { base, from: from.row.0 as u32, to: to.row.row.0 as u32, count: 1 });
     }
 
-    /// Orders the runs by the rows from which they lead.
+    /// Sorts the runs by their source rows.
     pub(crate) fn sort(&mut self) {
         self.runs.sort_unstable_by_key(|run| run.unpacked(&self.bases).from);
     }

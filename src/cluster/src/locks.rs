@@ -1,5 +1,5 @@
-//! The leader's locks on catalog objects, names, keys and rows. They live in memory, and each belongs to a [`LockSet`], which releases
-//! them when it is dropped. This module does not know what the resources are.
+//! The leader's locks on catalog objects, names, keys and rows. They live in memory, and each belongs to a [`LockSet`], which
+//! releases them when it is dropped. This module does not know what the resources are.
 
 pub(crate) mod advisory;
 pub(crate) mod modes;
@@ -20,14 +20,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use table::{Attempt, LockTable};
 
-/// What is locked. Keys and names go by hash: a collision costs a wait, never a wrong answer.
+/// A lockable resource. Keys and names are identified by their hashes, so a collision can cause a wait, but never a wrong result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Resource {
     /// A table, sequence or view.
     Table(DatabaseId, TableId),
     /// The definition of any other object.
     Object(CatalogObject),
-    /// The existence of such an object. DDL that refers to the object shares this lock, and DDL that drops it takes it exclusively.
+    /// The existence of such an object. DDL that refers to the object shares this lock, and DDL that drops it takes it
+    /// exclusively.
     Existence(CatalogObject),
     Name(u32, u64),
     Key(IndexId, u64),
@@ -42,18 +43,18 @@ impl Resource {
     }
 }
 
-/// A set of locks of a session. A session that waits with one set waits with all of them.
+/// Identifies one of a session's lock sets. For deadlock detection, a session that waits with one set waits with all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 struct Owner {
     session: u64,
     set: u64,
 }
 
-/// Sessions with this bit are made up for sets without one.
+/// Marks the synthetic session ids of the sets that belong to no session.
 const NO_SESSION: u64 = 1 << 63;
 /// The memory of one held lock, in bytes: its slot in the table and its place in the list of its owner.
 const LOCK_BYTES: usize = 112;
-/// The most locks that are handled without letting other sessions at the table.
+/// The most locks that are processed in one batch, during which other sessions cannot use the lock table.
 const LOCKS_AT_ONCE: usize = 4_096;
 
 /// A set packs its locks whenever it has gained this many.
@@ -78,7 +79,7 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// A set of locks of a session, or of none if that is 0.
+    /// Creates an empty lock set for a session. If `session` is 0, the set belongs to no session.
     pub(crate) fn new_set(self: &Arc<Self>, session: u64) -> LockSet {
         let set = self.next_set.fetch_add(1, Ordering::Relaxed) + 1;
         let session = if session == 0 { NO_SESSION | set } else { session };
@@ -99,7 +100,7 @@ impl Locks {
         self.table.lock().awaited(session)
     }
 
-    /// The locks that sessions hold or wait for. Those of keys and rows are listed only if somebody waits.
+    /// The locks that sessions hold or wait for. Locks on keys and rows are listed only if they have waiters.
     pub(crate) fn list(&self) -> Vec<ListedLock> {
         let mut list = self.table.lock().list();
         list.retain(|lock| lock.session & NO_SESSION == 0);
@@ -116,8 +117,8 @@ impl Locks {
         self.table.lock().resolve(resource)
     }
 
-    /// Lets new row versions inherit the holders and waiters of the old ones. The transaction that has replaced them calls this before
-    /// it commits.
+    /// Lets new row versions inherit the holders and waiters of the old ones. The transaction that has replaced them calls this
+    /// before it commits.
     pub(crate) fn pass_on(&self, versions: impl Iterator<Item = (RowRef, RowRef)>) {
         let mut versions = versions.peekable();
         while versions.peek().is_some() {
@@ -126,7 +127,7 @@ impl Locks {
         }
     }
 
-    /// The same for one row, by a transaction that may have locked it only after that call.
+    /// Like `pass_on` for one row, but for a transaction that may have locked the row only after that call.
     pub(crate) fn extend_to(&self, old: RowRef, new: RowRef) {
         self.table.lock().extend_to(old, new);
     }
@@ -137,7 +138,7 @@ impl Locks {
 pub(crate) struct LockSet {
     locks: Arc<Locks>,
     owner: Owner,
-    /// Locked before the table, if both are needed.
+    /// If both mutexes are needed, this one is locked before the lock table.
     held: Mutex<Held>,
     /// A set is in one queue at a time.
     turn_to_wait: tokio::sync::Mutex<()>,
@@ -220,7 +221,7 @@ impl LockSet {
         }
     }
 
-    /// Takes resources in order, up to the first that is not free, which is returned. `granted` is told of the others.
+    /// Locks resources in order, and returns the first one that is not free. Calls `granted` for each resource before that one.
     pub(crate) fn try_acquire_each(
         &self,
         resources: &mut impl Iterator<Item = Resource>,
@@ -275,7 +276,8 @@ impl LockSet {
         grant.ok_or_else(|| Error::new(SqlState::QUERY_CANCELED, "the request for a lock was withdrawn"))
     }
 
-    /// As [`LockSet::wait_for`], but if the request becomes part of a deadlock, it is the one that fails, whichever closes the cycle.
+    /// As [`LockSet::wait_for`], but if the request becomes part of a deadlock, it is the one that fails, whichever closes the
+    /// cycle.
     pub(crate) async fn wait_tentatively(
         &self,
         wanted: Resource,
@@ -329,8 +331,8 @@ impl LockSet {
         Ok(granted.ok().map(|()| Grant::New(resource)))
     }
 
-    /// Packs the locks on rows and keys that were taken since the last savepoint, if they are many. From then on, only a rollback or
-    /// the end of the set releases them.
+    /// Packs the locks on rows and keys that were taken since the last savepoint, if they are many. From then on, only a rollback
+    /// or the end of the set releases them.
     pub(crate) fn pack_if_many(&self) {
         let held = &mut *self.held.lock();
         if held.list.len() < held.packable_from + LOCKS_BEFORE_PACKING {
@@ -415,12 +417,12 @@ impl LockSet {
         LockSet::new(self.locks.clone(), self.owner, held)
     }
 
-    /// The number of locks that it has gained so far, including those that it has released since.
+    /// The number of locks that the set has gained so far, including those that it has released since.
     pub(crate) fn gained(&self) -> u64 {
         self.held.lock().gained
     }
 
-    /// Whether it holds the resource at least so strongly. Packed locks are not looked at.
+    /// Whether the set holds the resource in this mode or a stronger one. Packed locks are not considered.
     pub(crate) fn holds(&self, resource: Resource, mode: Mode) -> bool {
         let table = self.locks.table.lock();
         table.holds(self.owner, table.resolve(resource), mode)

@@ -40,7 +40,8 @@ impl ReplicatedLog {
         self.propose_last(group, command, stamp, None).await
     }
 
-    /// Appends a command that ends a transaction to a data group's log and waits for the outcome. `locks` are needed only until it is applied.
+    /// Appends a command that ends a transaction to a data group's log and waits for the outcome. `locks` are released as soon as
+    /// the command is applied.
     pub(crate) async fn propose_last(
         &self,
         group: &DataGroup,
@@ -76,7 +77,7 @@ impl ReplicatedLog {
         self.read_snapshots.suspend_read_leases_of(GroupId::META, term).await.during(proposal).await
     }
 
-    /// A timestamp that nothing else has or will have.
+    /// Allocates a unique timestamp.
     pub async fn timestamp(&self) -> Result<Timestamp> {
         self.keep_bound_ahead().await?;
         self.replica.proposer.oracle.next().ok_or_else(no_timestamp)

@@ -1,5 +1,5 @@
-//! What a node does for its cluster: joins it, takes calls, has the groups' replicas follow the list of nodes, keeps copies of objects,
-//! and tells how it is. And how a cluster begins anew, from one node or a backup.
+//! Manages a node's membership in its cluster. The node joins, serves RPCs, reconciles the replicas of each group with the member
+//! list, keeps copies of objects, and reports its status. This module also founds a new cluster from one node or from a backup.
 
 mod consent;
 mod copies;

@@ -1,5 +1,6 @@
-//! The replicated state of the meta group: the catalog, the bound of timestamps, decisions of transactions that changed both the
-//! catalog and rows, positions of sequences, the cluster's nodes. Applying an entry touches memory only and cannot fail.
+//! The replicated state of the meta group: the catalog, the timestamp bound, the commit decisions of transactions that changed
+//! both the catalog and rows, the positions of sequences, and the member list. Applying an entry touches only memory and cannot
+//! fail.
 
 mod format;
 mod members;
@@ -25,42 +26,42 @@ use tokio::sync::{Notify, watch};
 
 use crate::oracle::Oracle;
 
-/// What a reader takes in one go: a catalog, and the transactions whose rows may not be there yet.
+/// A consistent view of the meta group: a catalog, and the committed transactions whose rows may not be visible yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MetaView {
     pub(crate) catalog: Arc<Catalog>,
-    /// Decided to commit; the data group named has not acknowledged it.
+    /// The transactions that are decided to commit, each with the data group that has not yet acknowledged the decision.
     pub(crate) decisions: Arc<BTreeMap<TxnId, GroupId>>,
     pub(crate) members: Arc<Members>,
-    /// Where backups were made, the last ones.
+    /// The most recent backup destinations.
     pub(crate) backup_places: Arc<Vec<String>>,
 }
 
-/// What the meta group looks like to the rest of its process. Written by the Raft thread.
+/// The state of the meta group that the rest of the process sees. The Raft thread updates it.
 #[derive(Debug)]
 pub(crate) struct MetaGroup {
     view: RwLock<MetaView>,
-    /// The version of the view's catalog, for those who ask with every statement.
+    /// The version of the view's catalog, which every statement can read without a lock.
     pub(crate) catalog_version: AtomicU64,
-    /// The last catalogs, the newest at the end: a statement on a node that follows may read an older one.
+    /// The most recent catalogs, oldest first. A statement on a follower may read an older one.
     recent: Mutex<VecDeque<Arc<Catalog>>>,
-    /// Told whenever an entry was applied.
+    /// Notified whenever an entry has been applied.
     pub(crate) applied: Notify,
-    /// Shards whose tables were made, changed or dropped.
+    /// The shards whose tables were created, changed or dropped.
     pub(crate) changes: Changes,
     pub(crate) oracle: Arc<Oracle>,
     pub(crate) term: watch::Sender<Term>,
     pub(crate) outcomes: Arc<Outcomes>,
-    /// No other node votes: whoever leads here leads everywhere.
+    /// Whether this node is the meta group's only voter.
     pub(crate) is_sole_voter: AtomicBool,
     failure: Mutex<Option<Error>>,
 }
 
-/// A change of the catalog, and what it was made from.
+/// A change of the catalog, and the object versions on which it is based.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CatalogChange {
     pub(crate) edits: Vec<CatalogEdit>,
-    /// Every object that an edit puts or drops, once.
+    /// One entry for each object that an edit puts or drops.
     pub(crate) made_from: Vec<Basis>,
 }
 
@@ -97,17 +98,17 @@ impl MetaGroup {
         self.view.read().catalog.clone()
     }
 
-    /// The catalog as it was in a version, if that is not long ago.
+    /// The catalog with this version, if it is among the recent ones.
     pub(crate) fn catalog_at(&self, version: u64) -> Option<Arc<Catalog>> {
         self.recent.lock().iter().rev().find(|catalog| catalog.version == version).cloned()
     }
 
-    /// XX001 if the log could not be applied.
+    /// Fails with XX001 if the log could not be applied.
     pub(crate) fn check(&self) -> Result<()> {
         self.failure.lock().clone().map_or(Ok(()), Err)
     }
 
-    /// The term to check a change in.
+    /// The term in which to check a change. Fails with 57P03 if this node is not the leader.
     pub(crate) fn leader_term(&self) -> Result<Term> {
         self.check()?;
         match *self.term.borrow() {
@@ -133,10 +134,11 @@ struct State {
     backup_places: Arc<Vec<String>>,
 }
 
-/// Catalogs that are kept. They share all that has not changed; busy sequences make a new one some thirty times a second.
+/// The number of recent catalogs that are kept. They share their unchanged parts. Busy sequences create a new catalog about
+/// thirty times a second.
 const RECENT_CATALOGS: usize = 256;
 
-/// Places that are remembered.
+/// The most backup destinations that are remembered.
 const BACKUP_PLACES_MAX: usize = 16;
 
 fn no_places(places: &Arc<Vec<String>>) -> bool {
@@ -152,7 +154,7 @@ fn no_members(members: &Arc<Members>) -> bool {
 pub(crate) struct MetaMachine {
     group: Arc<MetaGroup>,
     state: State,
-    /// Timestamps are handed out here.
+    /// Whether this node is the leader, and so hands out timestamps.
     leads: bool,
 }
 
@@ -190,7 +192,7 @@ impl MetaMachine {
                 }
             }
             Kind::TrimPast => changed = Arc::make_mut(&mut self.state.catalog).trim_pasts(command.commit_ts),
-            // The edit that would decide to commit carries the same request id: it will find this answer.
+            // The change that would decide to commit has the same request id, so it will get this stored outcome.
             Kind::RefuseDecision => outcome = Outcome::Refused,
             Kind::PutMember => {
                 let (node, member): (_, Member) = content(command)?;
@@ -242,7 +244,7 @@ impl MetaMachine {
     }
 
     fn publish(&self) {
-        // Another leader's bound is for that leader only.
+        // Only the leader that raised a bound may use the timestamps below it.
         if self.leads {
             self.group.oracle.raise_bound(self.state.bound);
         }
@@ -275,7 +277,7 @@ fn decode_state(snapshot: &[u8]) -> Result<State> {
     Ok(state)
 }
 
-/// Edits of the first release: a sequence that was put went on where the edit said.
+/// Converts edits of the first release, in which putting a sequence also set its position.
 fn with_positions(edits: Vec<CatalogEdit>) -> Vec<CatalogEdit> {
     let moved = |edit: &CatalogEdit| match edit {
         CatalogEdit::PutSequence(database, sequence) => {
@@ -300,7 +302,7 @@ fn content<T: DeserializeOwned>(command: &Command) -> Result<(u64, T)> {
     Ok((*tag, decoded.map_err(|cause| Error::corrupt("a meta command's content").with_source(cause))?))
 }
 
-/// The blob of a meta command.
+/// Encodes the blob of a meta command.
 pub(crate) fn encode_content<T: Serialize>(content: &T, version: Version) -> Result<Vec<u8>> {
     let part = rmp_serde::to_vec_named(content)
         .map_err(|cause| Error::internal("cannot encode a catalog change").with_source(cause))?;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `metrics` | a list of samples, and Prometheus's text format |
 //! | `collect` | reads the metrics of this node |
-//! | `remote` | fetches those of the other nodes |
+//! | `remote` | fetches the metrics of the other nodes |
 //! | `recall` | keeps the results of rechecked searches |
 //! | `events` | logs elections and changes of membership |
 

@@ -1,8 +1,8 @@
-//! The other nodes of the cluster: what they are called for and what they call for, on one port and on threads of its own, so that no query
-//! keeps a heartbeat waiting.
+//! Communicates with the other nodes of the cluster. All traffic uses one port and dedicated threads, so that a query never
+//! delays a heartbeat.
 //!
-//! `wire` carries Raft's frames, `ask` everything small, `standing` says who may take part. Knows no data: what a node does for the cluster is in
-//! `membership`.
+//! `wire` carries Raft frames, `ask` carries small RPCs, and `standing` decides which nodes may take part. This module does not
+//! handle data. The work that a node does for its cluster is in `membership`.
 
 pub(crate) mod ask;
 mod book;
@@ -26,47 +26,48 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
-/// How a node finds others and is found.
+/// How a node finds the other nodes and is found by them.
 #[derive(Clone, Debug)]
 pub struct NodesConfig {
-    /// Where it listens for them.
+    /// The endpoint on which it listens for other nodes.
     pub rpc: RpcConfig,
-    /// Nodes of a cluster that a new data folder is to join. The first one is where a cluster begins that nobody has yet.
+    /// The addresses of nodes in the cluster that a new data directory should join. If the cluster does not exist yet, the first
+    /// of these nodes founds it.
     pub join: Vec<String>,
     /// Whether it is a streaming node, which serves clients and never becomes a voter.
     pub is_streaming: bool,
-    /// The size of a write from which this node withholds its vectors from the leader; `None`: it never does.
+    /// The smallest write whose vectors this node withholds from the leader. `None` disables the vector bypass.
     pub bypass_bytes_min: Option<usize>,
 }
 
-/// A client's connection that another node has passed on.
+/// A client's connection that another node has forwarded.
 #[derive(Debug)]
 pub struct PassedSession {
-    /// What the other node knows of the client.
+    /// The forwarding node's information about the client.
     pub head: Vec<u8>,
-    /// The client.
+    /// The connection to the client.
     pub stream: Stream,
 }
 
-/// What a connection between nodes is for.
+/// The purpose of a connection between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Purpose {
-    /// Questions and answers.
+    /// Small requests and their responses.
     Ask = 1,
     /// Raft's frames, one way.
     Frames = 2,
     /// A client's session.
     Session = 3,
-    /// An object for the one who is called.
+    /// Sends an object to the called node.
     PutObject = 4,
-    /// An object for the caller.
+    /// Fetches an object from the called node.
     GetObject = 5,
-    /// The heartbeats of a node without state, or its request for the rows of a gateway's task.
+    /// The heartbeats of a stateless node, or its request for the rows of a gateway's task.
     Heartbeats = 6,
     /// Searches for a query node.
     Search = 7,
-    /// A merge or an index build for the one who is called.
+    /// A merge or an index build that the called node should run.
     Job = 8,
     /// A run of a distributed plan on a query node, or a request for the rows of one of its tasks.
     Scan = 9,
@@ -76,15 +77,15 @@ pub(crate) enum Purpose {
     Bypass = 12,
 }
 
-/// How long a node counts as there after its last report.
+/// How long a node counts as alive after its last report.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// Connections of clients that wait to be taken by the server of this node.
+/// The most forwarded connections that may wait for this node's server to accept them.
 const PASSED_MAX: usize = 1_024;
-/// A node that the others refuse for so long is not one of theirs any more.
+/// A node that the others have refused for this long is no longer a member of their cluster.
 const REFUSED_MAX: Duration = Duration::from_secs(5);
-/// A report is news for so long: nodes make two a second.
+/// How long a report counts as fresh. Nodes send two reports a second.
 const NEWS_MAX: Duration = Duration::from_secs(1);
-/// Threads for what nodes send each other.
+/// The number of threads for the traffic between nodes.
 const THREADS: usize = 2;
 
 /// A node's view of the others.
@@ -95,17 +96,17 @@ pub(crate) struct Nodes {
     pub(crate) book: Arc<AddressBook>,
     pub(crate) standing: Standing,
     threads: Threads,
-    /// Who leads the meta group, as far as this node knows.
+    /// The leader of the meta group, as far as this node knows.
     pub(crate) leader: watch::Sender<Option<NodeId>>,
-    /// What others have told, and when.
+    /// The last report of each other node, and the time of its arrival.
     pub(crate) reports: Mutex<BTreeMap<NodeId, (Instant, Report)>>,
     pub(crate) passed: mpsc::Sender<PassedSession>,
     pub(crate) taken: tokio::sync::Mutex<mpsc::Receiver<PassedSession>>,
-    /// The node leads nothing and takes no sessions: it is to be stopped soon.
+    /// Whether the node is draining before a stop: it gives up its leadership and accepts no sessions.
     pub(crate) is_draining: AtomicBool,
-    /// Where other nodes may be found when none leads.
+    /// The addresses at which to look for other nodes while there is no leader.
     pub(crate) join: Vec<String>,
-    /// The others have removed this node, as they said first at that time.
+    /// Set if the other nodes have removed this one: the time at which they first said so, and the error.
     expelled: Mutex<Option<(Instant, Error)>>,
     /// Held while a node is removed.
     pub(crate) removing: tokio::sync::Mutex<()>,
@@ -170,19 +171,19 @@ impl Nodes {
         })
     }
 
-    /// Takes calls until the node stops.
+    /// Accepts calls from other nodes until this node stops.
     pub(crate) fn listen(&self, calls: impl Future<Output = ()> + Send + 'static) {
         *self.listening.lock() = Some(self.threads().spawn(calls).abort_handle());
     }
 
-    /// Takes no more calls.
+    /// Stops accepting calls.
     pub(crate) fn stop_listening(&self) {
         if let Some(calls) = self.listening.lock().take() {
             calls.abort();
         }
     }
 
-    /// Whether there is a node that sessions can be passed on to.
+    /// Whether there is a leader to which sessions can be forwarded.
     pub(crate) fn can_pass_on(&self) -> bool {
         let is_other = |leader: &NodeId| *leader != self.node;
         !self.is_draining()
@@ -190,14 +191,14 @@ impl Nodes {
             && self.leader.borrow().as_ref().is_some_and(is_other)
     }
 
-    /// What a node would have to fetch before it can do all by itself; `None` if it is not to lead.
+    /// The number of objects that a node would have to fetch to have all data locally. `None` if it should not become the leader.
     pub(crate) fn missing_objects_of(&self, node: NodeId) -> Option<u64> {
         let reports = self.reports.lock();
         let report = reports.get(&node).map(|(_, report)| report)?;
         (!report.is_draining && !report.has_failed).then_some(report.missing_objects)
     }
 
-    /// Where a node was when it reported, if that was lately.
+    /// The address in a node's last report, if that report is recent.
     pub(crate) fn reported_address(&self, node: NodeId) -> Option<String> {
         let reports = self.reports.lock();
         let report = reports.get(&node).filter(|(at, _)| at.elapsed() < SILENCE_MAX);
@@ -209,20 +210,22 @@ impl Nodes {
         self.reports.lock().get(&node).is_some_and(|(_, report)| report.is_streaming)
     }
 
-    /// Whether a node refuses rows for want of room, as far as it has said so. One of version 0.1.0 keeps nothing back, and ends when its disk is full.
+    /// Whether a node's last report shows that it refuses rows for lack of disk space. A node of version 0.1.0 has no reserve,
+    /// and exits when its disk is full.
     pub(crate) fn is_short_of_disk(&self, node: NodeId) -> bool {
         let reports = self.reports.lock();
         reports.get(&node).is_some_and(|(_, report)| report.disk_free < report.disk_reserve.unwrap_or(0))
     }
 
-    /// Whether a node has said lately that it has twice as much room as it keeps back. On equal disks, which fill up together, none has.
+    /// Whether a node has recently reported free space of at least twice its reserve. With equal disks, which fill up together,
+    /// no node has that much when one is short of space.
     pub(crate) fn has_ample_room(&self, node: NodeId) -> bool {
         let reports = self.reports.lock();
         let is_ample = |report: &Report| report.disk_free / 2 >= report.disk_reserve.unwrap_or(0);
         reports.get(&node).is_some_and(|(at, report)| at.elapsed() < NEWS_MAX && is_ample(report))
     }
 
-    /// Where work for other nodes runs.
+    /// The runtime for communication with other nodes.
     pub(crate) fn threads(&self) -> &Handle {
         &self.threads.1
     }
@@ -235,7 +238,7 @@ impl Nodes {
         self.endpoint.call(&address, purpose as u8, head).await
     }
 
-    /// Opens a connection to a node for sessions to share. The threads for other nodes drive it, so it outlives any one session.
+    /// Opens a connection to a node for sessions to share. The RPC threads drive it, so it outlives any one session.
     pub(crate) async fn call_on_threads(self: &Arc<Self>, node: NodeId, purpose: Purpose) -> Result<Stream> {
         let nodes = self.clone();
         let called = self.threads().spawn(async move { nodes.call(node, purpose, Vec::new()).await });
@@ -268,7 +271,7 @@ impl Nodes {
         self.clocks.lock().get(&node)?.ahead_ms()
     }
 
-    /// Remembers that the others have removed this node, as they say when it calls.
+    /// Records a call's error if it says that the other nodes have removed this one.
     pub(crate) fn note_refusal(&self, error: &Error) {
         if error.state() != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE {
             return;
@@ -286,17 +289,17 @@ impl Nodes {
         }
     }
 
-    /// The others take this node for one of theirs.
+    /// Records that the other nodes accept this node as a member.
     pub(crate) fn forget_refusal(&self) {
         *self.expelled.lock() = None;
     }
 
-    /// Why this node is not in the cluster any more, if it is not.
+    /// The error that says why this node is no longer a member, if it has been removed.
     pub(crate) fn expelled(&self) -> Option<Error> {
         self.expelled.lock().as_ref().map(|(_, error)| error.clone())
     }
 
-    /// Why this node can take no part in the cluster any more, so that its process had better end.
+    /// The error that permanently keeps this node from taking part in the cluster, if any. The process should then exit.
     pub(crate) fn failure(&self) -> Option<Error> {
         let expelled = self.expelled.lock();
         let expelled = expelled.as_ref().filter(|(since, _)| since.elapsed() >= REFUSED_MAX);

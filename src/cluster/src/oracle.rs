@@ -1,14 +1,14 @@
-//! Hands out timestamps: an atomic add below a bound that the meta group replicates in batches, so that no later leader, and no
-//! restart, ever goes back. Proposes nothing itself.
+//! Hands out timestamps from an atomic counter. The counter stays below a bound that the meta group replicates in large steps, so
+//! timestamps never go back after a leader change or a restart. The oracle does not propose the new bounds itself.
 //!
-//! Once a database retains its past, commit timestamps follow the wall clock instead, so that a time needs no translation. They need
-//! no bound, because a new leader starts above those that its groups have applied.
+//! Once a database retains its past, commit timestamps follow the wall clock instead, so that a time needs no translation. They
+//! need no bound, because a new leader starts above those that its groups have applied.
 
 use quiver_base::Timestamp;
 use quiver_storage::FIRST_CLOCK_TS;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How far the bound is raised at once. A restart skips what was left of it.
+/// The step by which the bound is raised. A restart skips the unused timestamps below the bound.
 pub(crate) const BOUND_STEP: u64 = 1 << 20;
 
 /// The timestamp oracle of the meta leader.
@@ -26,7 +26,7 @@ pub(crate) fn clock() -> Timestamp {
 }
 
 impl Oracle {
-    /// A timestamp above all before it; `None` if the bound is used up.
+    /// A timestamp above all earlier ones, or `None` if the bound has been reached.
     pub(crate) fn next(&self) -> Option<Timestamp> {
         let bound = self.bound.load(Ordering::Acquire);
         self.last
@@ -35,7 +35,7 @@ impl Oracle {
             .map(|last| Timestamp(last + 1))
     }
 
-    /// A commit timestamp above all before it; `None` if the bound is used up.
+    /// A commit timestamp above all earlier ones, or `None` if the bound has been reached.
     pub(crate) fn next_commit(&self) -> Option<Timestamp> {
         let counted = self.next()?;
         if self.last_clocked.load(Ordering::Acquire) == 0 {
@@ -45,28 +45,30 @@ impl Oracle {
         Some(Timestamp(self.last_clocked.fetch_add(1, Ordering::AcqRel) + 1))
     }
 
-    /// No commit gets a timestamp at or below `ts` from now on. If `ts` is a time, all later ones are.
+    /// Ensures that all later commits get timestamps above `ts`. If `ts` came from the clock, all later ones come from the clock
+    /// too.
     pub(crate) fn raise_commits(&self, ts: Timestamp) {
         let last = if ts >= FIRST_CLOCK_TS { &self.last_clocked } else { &self.last };
         last.fetch_max(ts.0, Ordering::AcqRel);
     }
 
-    /// Nothing at or below `ts` is handed out from now on.
+    /// Ensures that all later timestamps are above `ts`.
     pub(crate) fn raise(&self, ts: Timestamp) {
         self.last.fetch_max(ts.0, Ordering::AcqRel);
     }
 
-    /// None is handed out until the bound is raised again: this node does not lead, and another one's bound is not for it.
+    /// Stops handing out timestamps until the bound is raised again. A node that is not the leader must not use the leader's
+    /// bound.
     pub(crate) fn close(&self) {
         self.bound.store(0, Ordering::Release);
     }
 
-    /// Timestamps up to `bound` may be handed out.
+    /// Allows timestamps up to `bound` to be handed out.
     pub(crate) fn raise_bound(&self, bound: Timestamp) {
         self.bound.fetch_max(bound.0, Ordering::AcqRel);
     }
 
-    /// The bound to ask for, if it is time to.
+    /// The next bound to propose, once less than half a step is left.
     pub(crate) fn wanted_bound(&self) -> Option<Timestamp> {
         let last = self.last.load(Ordering::Acquire);
         let left = self.bound.load(Ordering::Acquire).saturating_sub(last);

@@ -1,9 +1,10 @@
-//! Telling the time and waiting for it to pass. In a simulation it is the simulated time.
+//! Reads the time and sleeps. In a simulation, both use the simulated clock.
 
 use std::time::{Duration, Instant};
 
-/// A moment on the clock that Raft counts its leases by, which goes on while the machine is suspended. A follower has to time the leader's
-/// promises by it: an [`Instant`] would let them last through a suspend. The leader may use either, since it only waits longer then.
+/// A point in time on the clock that Raft uses for its leases, which keeps running while the machine is suspended. A follower
+/// must time the leader's promises by this clock, because an [`Instant`] would let them outlast a suspend. The leader may use
+/// either clock, since a suspend then only makes it wait longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BootTime(Duration);
 
@@ -12,12 +13,13 @@ impl BootTime {
         BootTime(since_boot())
     }
 
-    /// The time that has passed since.
+    /// The time that has passed since this point.
     pub(crate) fn elapsed(self) -> Duration {
         BootTime::now().0.saturating_sub(self.0)
     }
 
-    /// Whether `instant` came no later than `period` after this moment. A suspend since `instant` can only turn the answer to false.
+    /// Whether `instant` came no later than `period` after this moment. A suspend since `instant` can only turn the answer to
+    /// false.
     pub(crate) fn is_within(self, period: Duration, instant: Instant) -> bool {
         let age = now().saturating_duration_since(instant);
         self.elapsed() <= period + age
@@ -29,19 +31,19 @@ fn since_boot() -> Duration {
     quiver_raft::boot_time()
 }
 
-/// The time.
+/// The current time.
 #[cfg(not(test))]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// Goes on after this much time.
+/// Sleeps for `time`.
 #[cfg(not(test))]
 pub(crate) async fn pause(time: Duration) {
     tokio::time::sleep(time).await;
 }
 
-/// Goes on after this much time.
+/// Sleeps for `time`, on the simulated clock if there is one.
 #[cfg(test)]
 pub(crate) async fn pause(time: Duration) {
     match crate::simulation::clock() {
@@ -50,7 +52,7 @@ pub(crate) async fn pause(time: Duration) {
     }
 }
 
-/// The time.
+/// The current time, on the simulated clock if there is one.
 #[cfg(test)]
 pub(crate) fn now() -> Instant {
     static START: std::sync::LazyLock<Instant> = std::sync::LazyLock::new(Instant::now);

@@ -1,4 +1,5 @@
-//! From a command to its outcome: stamps term and timestamp on the Raft thread, waits for apply, looks up what it did.
+//! Proposes a command and returns its outcome: stamps the term and the timestamp on the Raft thread, waits until the entry is
+//! applied, and looks up the result.
 
 use crate::command::Encoded;
 use crate::locks::LockSet;
@@ -10,9 +11,9 @@ use quiver_raft::{RaftNode, Slot};
 use std::sync::Arc;
 use std::sync::OnceLock;
 
-/// The way into the log.
+/// Appends commands to the Raft logs.
 pub(crate) struct Proposer {
-    /// Gone once the node has stopped: the last handle closes the log's files.
+    /// `None` once the node has stopped. Dropping the last handle closes the log's files.
     raft: RwLock<Option<RaftNode>>,
     pub(crate) oracle: Arc<Oracle>,
 }
@@ -26,21 +27,21 @@ impl std::fmt::Debug for Proposer {
 /// When a command may be appended, and with which timestamp.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stamp {
-    /// The only term it may be appended in; `None`: any, as it depends on no lock.
+    /// The only term in which the command may be appended. `None` allows any term, for a command that depends on no lock.
     pub(crate) term: Option<Term>,
     pub(crate) ts: StampTs,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StampTs {
-    /// A new one, above all that went before it in the log.
+    /// A new timestamp, above those of all earlier entries in the log.
     Fresh,
-    /// This one.
+    /// The given timestamp.
     Given(Timestamp),
 }
 
 impl Stamp {
-    /// For what changes nothing that is read at a timestamp.
+    /// The stamp of a command that may be appended in any term, and changes nothing that is read at a timestamp.
     pub(crate) fn any_term() -> Stamp {
         Stamp { term: None, ts: StampTs::Given(Timestamp::ZERO) }
     }
@@ -58,7 +59,7 @@ impl Stamp {
     }
 }
 
-/// Forgets the interest in an outcome even if nobody waits any more.
+/// A registered interest in an outcome. Dropping it removes the registration, even if the proposer has stopped waiting.
 struct Interest {
     outcomes: Arc<Outcomes>,
     slot: Arc<Mutex<Option<Slot>>>,
@@ -82,13 +83,13 @@ impl Proposer {
         Proposer { raft: RwLock::new(Some(raft)), oracle }
     }
 
-    /// The log; 57P01 once it is stopped.
+    /// The Raft node. Fails with 57P01 once it has stopped.
     pub(crate) fn raft(&self) -> Result<RaftNode> {
         let stopped = || Error::new(SqlState::ADMIN_SHUTDOWN, "the node is shutting down");
         self.raft.read().clone().ok_or_else(stopped)
     }
 
-    /// Stops the log and lets go of its files. Blocks.
+    /// Stops the Raft node and closes its files. This call blocks.
     pub(crate) fn stop(&self) {
         let raft = self.raft.write().take();
         if let Some(raft) = raft {
@@ -96,7 +97,8 @@ impl Proposer {
         }
     }
 
-    /// Appends a command and waits until it is applied here, which frees the locks. An error means that it did not take effect, but for 08007.
+    /// Appends a command and waits until this node has applied it, which releases the locks. Any error other than 08007 means
+    /// that the command did not take effect.
     pub(crate) async fn propose(
         &self,
         group: GroupId,
@@ -138,7 +140,8 @@ impl Proposer {
     }
 }
 
-/// The bound is raised long before it is reached, so this means that the meta group cannot commit.
+/// The error for an exhausted bound. The bound is raised long before it is reached, so this means that the meta group cannot
+/// commit.
 pub(crate) fn no_timestamp() -> Error {
     Error::new(SqlState::CANNOT_CONNECT_NOW, "cannot allocate a timestamp now")
         .with_hint("The meta group does not accept writes; the transaction might succeed if retried.")

@@ -1,7 +1,8 @@
-//! What a statement reads on a follower: a **read snapshot** ([`Cut`]), which is a version of the catalog and a timestamp of its database's
-//! group. The leader hands snapshots out as it makes them for itself; this node waits until it has applied both, and reads exactly them.
+//! Provides the **read snapshot** ([`Cut`]) that a statement reads on a follower: a catalog version and a timestamp of the
+//! database's group. The leader chooses these snapshots as it chooses its own. The follower waits until it has applied both
+//! parts, and then reads exactly that state.
 //!
-//! A position of the log would not do: the logs of the meta group and of a data group are applied independently.
+//! A log position would not be enough, because the logs of the meta group and of a data group are applied independently.
 
 mod known;
 mod read_leases;
@@ -27,40 +28,42 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// How new what a statement reads is, on a follower.
+/// How fresh the reads of a statement on a follower must be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
-    /// Everything that was acknowledged before the statement began, by any node.
+    /// Reads see every write that any node acknowledged before the statement began.
     #[default]
     Strong,
-    /// Everything that the session has written or seen.
+    /// Reads see everything that the session has written or seen.
     Session,
-    /// Everything that is older than this.
+    /// Reads see every write that is older than this duration.
     Bounded(Duration),
-    /// What is known here.
+    /// Reads see the newest snapshot that this node knows and has applied.
     Eventual,
 }
 
-/// What a transaction wants of its snapshots.
+/// A transaction's requirements for its read snapshots.
 #[derive(Clone, Copy, Debug)]
 pub struct Reads {
-    /// How new they are.
+    /// How fresh the snapshots must be.
     pub consistency: Consistency,
-    /// The session has seen this one: none before it.
+    /// The newest snapshot that the session has seen. It must not read an older one.
     pub seen: Cut,
-    /// When the statement came: a snapshot that was asked for later, or was leased until then, will do. `None`: each asks anew.
+    /// The time at which the statement arrived. A strong read may use a snapshot that was requested later, or was leased until
+    /// then. With `None`, each strong read requests a new snapshot.
     pub since: Option<Instant>,
 }
 
 impl Reads {
-    /// The newest, asked for anew.
+    /// Strong reads, each of which requests a new snapshot.
     pub const STRONG: Reads = Reads {
         consistency: Consistency::Strong,
         seen: Cut { catalog: 0, ts: Timestamp::ZERO },
         since: None,
     };
 
-    /// Whether a snapshot will do, on a node that has received so many revocations by now.
+    /// Whether a known snapshot meets these requirements. `revocations` is the number of revocations that this node has received
+    /// so far.
     fn allow(&self, known: &KnownCut, revocations: u64) -> bool {
         let lease = if known.revocations == revocations { known.lease } else { Duration::ZERO };
         let is_new = match self.consistency {
@@ -91,10 +94,10 @@ pub struct ReadSnapshots {
     router: Arc<SessionRouter>,
     known: Mutex<BTreeMap<GroupId, Known>>,
     requests: Requests,
-    /// What this node has promised followers while it leads.
+    /// The read leases that this node has granted to followers as the leader.
     pub(crate) read_leases: ReadLeases,
     revocations: Revocations,
-    /// Statements that have read here.
+    /// The number of statements that have read on this node as a follower.
     follower_reads: AtomicU64,
 }
 
@@ -127,7 +130,7 @@ impl ReadSnapshots {
         }
     }
 
-    /// A snapshot with everything that was acknowledged before the call. 57P03 if this node does not lead.
+    /// A snapshot that contains every write acknowledged before the call. Fails with 57P03 if this node is not the leader.
     pub(crate) async fn newest(&self, group: &DataGroup) -> Result<Cut> {
         let readable = self.leadership.wait_readable(group);
         #[cfg(test)]
@@ -152,11 +155,12 @@ impl ReadSnapshots {
         }
     }
 
-    /// Answers another node.
+    /// Answers a follower's request for a snapshot.
     pub(crate) async fn serve_follower(&self, asker: NodeId, group: GroupId, wants_lease: bool) -> Answer {
         match self.replica.data.get(&group) {
             Some(group) if self.leadership.is_serving() => {
-                // The lease comes first, so that nothing commits between the snapshot and its promise.
+                // The lease is granted first, so that nothing commits between the choice of the snapshot and the start of the
+                // lease.
                 let lease = match (self.replica.meta.leader_term(), group.leader_term()) {
                     (Ok(meta), Ok(data)) if wants_lease => {
                         self.read_leases.grant(asker, [(GroupId::META, meta), (group.id, data)])
@@ -176,22 +180,22 @@ impl ReadSnapshots {
         }
     }
 
-    /// What a session of a database has seen at the least once it has been answered on the node that leads.
+    /// The snapshot that a session of a database counts as seen once the leader has answered its statement.
     pub fn seen_now(&self, database: DatabaseId) -> Cut {
         let catalog = self.replica.meta.catalog();
         let group = catalog.databases.get(&database).map(|database| self.replica.data_group(database.group));
         Cut { catalog: catalog.version, ts: group.map_or(Timestamp::ZERO, |group| group.last_commit()) }
     }
 
-    /// Returns once this node has the catalog of now, for a login that begins; 57P03 if there is no leader.
+    /// Waits until this node has applied the leader's current catalog, for a new login. Fails with 57P03 if there is no leader.
     pub(crate) async fn catch_up(self: &Arc<Self>) -> Result<()> {
         let Some(group) = self.replica.data.values().next() else { return Ok(()) };
         self.fetch(group).await?.map(drop).ok_or_else(no_leader)
     }
 
-    /// Catches up for a login, and returns whether the session can begin on this node. Otherwise its whole connection is relayed to the
-    /// leader. That would defeat a streaming node, which therefore waits much longer, and also for the end of its own start.
-    /// A session that `accepts_stale_reads` begins here even if the node has not caught up.
+    /// Catches up for a login, and returns whether the session can begin on this node. Otherwise its whole connection is relayed
+    /// to the leader. That would defeat a streaming node, which therefore waits much longer, and also for the end of its own
+    /// start. A session that `accepts_stale_reads` begins here even if the node has not caught up.
     pub async fn catch_up_for_login(self: &Arc<Self>, accepts_stale_reads: bool) -> bool {
         let is_draining = || self.replica.nodes.as_ref().is_some_and(|nodes| nodes.is_draining());
         let needs_no_leader = || accepts_stale_reads && self.serves_follower_reads();
@@ -209,7 +213,7 @@ impl ReadSnapshots {
         tokio::time::timeout(patience, caught_up).await.unwrap_or(false) || needs_no_leader()
     }
 
-    /// Whether sessions of this node read what it has while another one leads.
+    /// Whether this node can serve reads locally while another node is the leader.
     pub fn serves_follower_reads(&self) -> bool {
         let takes_part = |nodes: &Arc<Nodes>| nodes.standing.takes_part() && !nodes.is_draining();
         self.replica.has_other_nodes()
@@ -218,7 +222,8 @@ impl ReadSnapshots {
             && !self.replica.has_failed()
     }
 
-    /// What a statement reads here, with its catalog. Waits for a leader if it has to ask one, and until the snapshot has been applied.
+    /// The snapshot and the catalog that a statement reads on this follower. If no cached snapshot is fresh enough, this waits
+    /// for a leader, requests a snapshot, and waits until it has been applied.
     pub(crate) async fn for_follower_read(
         self: &Arc<Self>,
         group: &Arc<DataGroup>,
@@ -251,7 +256,7 @@ impl ReadSnapshots {
         Ok((known, catalog))
     }
 
-    /// The newest snapshot that this node has heard of and applied.
+    /// The newest snapshot that this node has received and applied.
     fn newest_known(&self, group: &DataGroup) -> Option<KnownCut> {
         self.known.lock().get_mut(&group.id)?.newest(|cut| self.is_applied(group, cut))
     }
@@ -289,7 +294,7 @@ impl ReadSnapshots {
                     std::pin::pin!(group.applied.notified()),
                     std::pin::pin!(self.replica.meta.applied.notified()),
                 );
-                // What is applied from here on wakes this up.
+                // Any entry that is applied from here on wakes this task.
                 rows.as_mut().enable();
                 catalog.as_mut().enable();
                 if has() {
@@ -303,7 +308,7 @@ impl ReadSnapshots {
         })
     }
 
-    /// Keeps what is known here from growing old, for those who ask nobody.
+    /// Requests new snapshots in place of those older than `max_age`, for the statements that read without contacting the leader.
     pub(crate) async fn refresh(self: &Arc<Self>, max_age: Duration) {
         if self.leadership.is_serving() || !self.serves_follower_reads() {
             return;
@@ -328,13 +333,14 @@ impl ReadSnapshots {
     }
 }
 
-/// The error of a statement on a follower as its client should see it. The leader deletes the inputs of a merge without waiting for
-/// readers on other nodes, so a missing object means that the snapshot is too old. If it is really lost, the leader will say so.
+/// The error of a statement on a follower as its client should see it. The leader deletes the inputs of a merge without waiting
+/// for readers on other nodes, so a missing object means that the snapshot is too old. If it is really lost, the leader will say
+/// so.
 pub fn as_follower_error(error: &Error) -> Option<Error> {
     quiver_storage::MissingObject::has_caused(error).then(outdated)
 }
 
-/// 72000: the statement may begin again.
+/// The error 72000, after which the statement may be restarted.
 pub(crate) fn outdated() -> Error {
     Error::new(SqlState::SNAPSHOT_TOO_OLD, "snapshot too old").with_detail(
         "The segments that the statement reads were merged or dropped on this node in the meantime.",

@@ -1,4 +1,5 @@
-//! Transactions that nobody finishes: what a crash left prepared gets its decision, what it left staged is dropped.
+//! Resolves abandoned transactions. After a crash, it finishes the prepared transactions according to their decisions, and
+//! discards the rows of those that were only staged.
 
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
@@ -14,18 +15,18 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between tries to reach a group that does not answer.
+/// The delay between attempts to reach a group that does not respond.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Tables as a transaction has made or changed them.
+/// The tables that a transaction has created or changed, in its own versions.
 pub(crate) type OwnTables = Vec<(DatabaseId, Arc<Table>)>;
 
 /// Resolves the transactions that no session will finish.
 pub(crate) struct TxnRecovery {
     replica: Arc<Replica>,
     log: Arc<ReplicatedLog>,
-    /// Transactions of this process that have staged rows and not ended, with the tables that they have made or changed:
-    /// background maintenance must be able to read what they staged.
+    /// The running transactions of this process that have staged rows, with the tables that they have created or changed.
+    /// Background maintenance needs those tables to read the staged rows.
     live_staged: Mutex<HashMap<TxnId, OwnTables>>,
 }
 
@@ -47,12 +48,13 @@ impl TxnRecovery {
         self.live_staged.lock().contains_key(&txn)
     }
 
-    /// The tables that live transactions have made or changed.
+    /// The tables that running transactions have created or changed.
     pub(crate) fn uncommitted_tables(&self) -> OwnTables {
         self.live_staged.lock().values().flatten().cloned().collect()
     }
 
-    /// Finishes every transaction that an earlier leader began in this group, and forgets decisions that all have heard.
+    /// Finishes every transaction that an earlier leader began in this group, and forgets the decisions that the group has
+    /// carried out.
     pub(crate) async fn recover(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<()> {
         for (txn, unresolved) in group.unresolved() {
             if self.is_live(txn) {
@@ -73,16 +75,17 @@ impl TxnRecovery {
         Ok(())
     }
 
-    /// Finishes a prepared transaction in the background if nobody else does: its session gave up before it knew the outcome.
+    /// Finishes a prepared transaction in the background, unless another task is doing so. Its session gave up before it knew the
+    /// outcome.
     pub(crate) fn finish_abandoned(self: &Arc<Self>, group: &Arc<DataGroup>, txn: TxnId) {
-        /// Who finishes it, so that nobody else begins to.
+        /// Keeps the transaction registered while this task finishes it, so that no other task starts to.
         struct Claim(Arc<TxnRecovery>, TxnId);
         impl Drop for Claim {
             fn drop(&mut self) {
                 self.0.unregister(self.1);
             }
         }
-        // A session is done with it before it lets go of it.
+        // The order of these checks matters: a session finishes its transaction before it unregisters it.
         if self.is_live(txn) || !group.is_prepared(txn) {
             return;
         }
@@ -99,13 +102,13 @@ impl TxnRecovery {
         }));
     }
 
-    /// Finds out, and makes final, whether a prepared transaction commits; then does it.
+    /// Determines whether a prepared transaction commits, makes that decision final, and carries it out.
     pub(crate) async fn resolve_prepared(&self, group: &Arc<DataGroup>, txn: TxnId) -> Result<Outcome> {
         let outcome = loop {
             if self.replica.meta.view().decisions.contains_key(&txn) {
                 break Outcome::Done;
             }
-            // The same request id as the deciding edit's: if that was first, its answer comes back.
+            // This has the same request id as the deciding change. If that change came first, its outcome is returned.
             let refuse = Command { request: txn.0, ..Command::new(Kind::RefuseDecision, txn) };
             match self.log.propose_meta(&refuse, Stamp::any_term()).await {
                 Ok(outcome) => break outcome,
@@ -122,7 +125,7 @@ impl TxnRecovery {
         Ok(outcome)
     }
 
-    /// Carries a decision out. Once it is to commit, this is tried until it succeeds.
+    /// Carries out a decision. A decision to commit is retried until it succeeds, unless this node stops or loses its leadership.
     pub(crate) async fn finish_prepared(
         &self,
         group: &Arc<DataGroup>,
@@ -146,7 +149,7 @@ impl TxnRecovery {
             pause(RETRY).await;
         }
         self.replica.crash_point("committed")?;
-        // It has committed, whatever becomes of this: the next leader forgets what is left.
+        // The transaction has committed even if this fails. The next leader removes a leftover decision.
         if let Err(error) = self.forget_decision(group, txn).await {
             tracing::warn!(
                 %error, %txn,
@@ -157,7 +160,7 @@ impl TxnRecovery {
         Ok(())
     }
 
-    /// Whether the next leader has to finish what is prepared.
+    /// Whether the next leader has to finish the prepared transactions.
     fn is_left_to_others(&self, group: &DataGroup) -> bool {
         self.replica.is_stopping() || self.replica.meta.leader_term().is_err() || group.leader_term().is_err()
     }
@@ -176,7 +179,7 @@ impl TxnRecovery {
         self.log.propose_meta(&forget, Stamp::any_term().with_ts(group.last_commit())).await.map(drop)
     }
 
-    /// Drops what a transaction staged. If that fails, the next recovery does it.
+    /// Discards the rows that a transaction staged. If that fails, the next recovery discards them.
     pub(crate) async fn abort_staged(&self, group: &Arc<DataGroup>, txn: TxnId) {
         let abort = Command::new(Kind::Abort, txn);
         if let Err(error) = self.log.propose_data(group, &abort, Stamp::any_term()).await {

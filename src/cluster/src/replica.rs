@@ -23,7 +23,7 @@ pub struct Replica {
     pub(crate) meta: Arc<MetaGroup>,
     pub(crate) data: BTreeMap<GroupId, Arc<DataGroup>>,
     pub(crate) proposer: Proposer,
-    /// The other nodes, on a server that may have some.
+    /// The other nodes, if this server is configured for a cluster.
     pub(crate) nodes: Option<Arc<Nodes>>,
     stopping: AtomicBool,
     pub(crate) folder: Folder,
@@ -36,7 +36,7 @@ pub struct Replica {
 
 quiver_base::opaque_debug!(Replica);
 
-/// What opening the folder gave: groups that replay their logs.
+/// The result of opening the data directory: groups that are replaying their logs.
 pub(crate) struct Opened {
     pub(crate) config: ClusterConfig,
     pub(crate) folder: Folder,
@@ -77,7 +77,7 @@ impl Replica {
         self.stopping.swap(true, Ordering::AcqRel)
     }
 
-    /// What tells this cluster from others.
+    /// The unique id of this cluster.
     pub fn cluster_id(&self) -> u64 {
         self.folder.cluster()
     }
@@ -90,7 +90,7 @@ impl Replica {
     /// Takes a checkpoint of every group and purges the log.
     pub async fn checkpoint(&self) -> Result<()> {
         let raft = self.proposer.raft()?;
-        // A node that was never filled has nothing to keep.
+        // A replica that has applied no entry has nothing to checkpoint.
         let filled = |group: &GroupId| raft.applied_index(*group).is_some_and(|index| index.0 > 0);
         for group in self.groups().filter(filled) {
             raft.checkpoint(group).await?;
@@ -107,7 +107,7 @@ impl Replica {
         self.data.values().flat_map(|group| group.shards()).collect()
     }
 
-    /// 57P01 once the node is to stop.
+    /// Fails with 57P01 once the node has begun to stop.
     pub(crate) fn refuse_stopping(&self) -> Result<()> {
         if self.is_stopping() {
             return Err(Error::new(SqlState::ADMIN_SHUTDOWN, "the node is shutting down"));
@@ -119,20 +119,21 @@ impl Replica {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// A group of the cluster. A catalog names no others; the first stands in so that no caller has to fail.
+    /// The data group with this id. A catalog names only existing groups, so an unknown id gives the first group instead of an
+    /// error.
     pub(crate) fn data_group(&self, id: GroupId) -> Arc<DataGroup> {
         let group = self.data.get(&id).or_else(|| self.data.values().next());
         group.cloned().expect("a cluster has at least one data group")
     }
 
-    /// Tests end a transaction here as if the process had been killed, or let it panic.
+    /// A point at which tests can end a transaction as if the process had been killed, or make it panic.
     #[cfg(test)]
     pub(crate) fn crash_point(&self, name: &'static str) -> Result<()> {
         let at = *self.crash_at.lock();
         match at {
             Some(at) if at == name => Err(Error::internal(format!("crashed at {name}"))),
             Some(at) if at.strip_prefix("panic: ") == Some(name) => {
-                // Once: who finishes the transaction comes by here, too.
+                // Panic only once, because the task that finishes the transaction passes this point too.
                 *self.crash_at.lock() = None;
                 panic!("{name}")
             }
@@ -151,14 +152,14 @@ impl Replica {
         std::iter::once(GroupId::META).chain(self.data.keys().copied())
     }
 
-    /// The terms in which this node leads all groups; `None` if it does not.
+    /// The terms in which this node is the leader of the groups, or `None` unless it is the leader of all of them.
     pub(crate) fn terms(&self) -> Option<ServingTerms> {
         let meta = self.meta.leader_term().ok()?;
         let data = self.data.values().map(|group| group.leader_term().ok());
         std::iter::once(Some(meta)).chain(data).collect()
     }
 
-    /// Whether an entry of a log could not take effect here: others may serve, this node cannot.
+    /// Whether this node has failed to apply a log entry. It can then no longer serve, although other nodes may.
     pub(crate) fn has_failed(&self) -> bool {
         self.meta.check().is_err() || self.data.values().any(|group| group.check().is_err())
     }
@@ -172,7 +173,8 @@ impl Replica {
         self.meta.is_sole_voter.load(Ordering::Acquire) && group.is_sole_voter.load(Ordering::Acquire)
     }
 
-    /// Downloads a table with all its indexes, or one index, as far as the cache holds it. Returns the bytes that are now local. Blocks.
+    /// Downloads a table with all its indexes, or one index, as far as the cache holds it. Returns the bytes that are now local.
+    /// Blocks.
     pub fn prewarm(&self, table: &Table, index: Option<IndexId>) -> Result<u64> {
         let mut loaded = 0;
         for shard in table.shards.iter().filter_map(|id| self.shard(*id)) {
@@ -203,7 +205,7 @@ impl Replica {
         self.data.values().find_map(|group| group.shard(id).map(|shard| (group.clone(), shard)))
     }
 
-    /// Whether another node can lead while this one runs.
+    /// Whether another node can be the leader while this one runs.
     pub fn has_other_nodes(&self) -> bool {
         #[cfg(test)]
         if self.has_simulated_nodes.load(Ordering::Relaxed) {

@@ -1,5 +1,6 @@
-//! What became of recent requests, replicated with the state they changed: a request that comes again gets its stored answer, one
-//! older than the window is refused instead of executed twice. And the waiters of this process.
+//! Stores the outcomes of recent requests as part of the replicated state. A repeated request gets its stored outcome, and a
+//! request that is older than the window is refused, so none is executed twice. This module also hands outcomes to the proposers
+//! that wait for them in this process.
 
 use crate::locks::LockSet;
 use parking_lot::Mutex;
@@ -8,24 +9,25 @@ use quiver_raft::Slot;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
-/// How many answers are kept.
+/// The number of outcomes that are kept.
 const WINDOW: usize = 16_384;
 
-/// What applying a command did.
+/// The result of applying a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Outcome {
-    /// It took effect.
+    /// The command took effect.
     Done,
-    /// Nothing happened: it was checked in another term than it was appended in, or is older than the window.
+    /// The command had no effect: it was appended in another term than the one in which it was checked, or is older than the
+    /// window.
     Refused,
-    /// A publish that no longer fitted.
+    /// A publish had no effect, because it no longer matched the shard's state.
     Stale,
-    /// Nothing happened: an object of the catalog is not the one that a change of it was made from.
+    /// The command had no effect: a catalog object no longer has the version on which the change was based.
     Outdated,
 }
 
 impl Outcome {
-    /// `Refused` and `Outdated` as the errors that a client sees.
+    /// Converts `Refused` and `Outdated` to the errors that a client sees.
     pub(crate) fn into_result(self) -> Result<()> {
         match self {
             Outcome::Done | Outcome::Stale => Ok(()),
@@ -41,13 +43,13 @@ impl Outcome {
 
 const RETRY_HINT: &str = "The transaction did not commit; it might succeed if retried.";
 
-/// The retryable error of a transaction whose locks went with their leader.
+/// The retryable error of a transaction that lost its locks in a leader change.
 pub(crate) fn leader_changed() -> Error {
     Error::new(SqlState::SERIALIZATION_FAILURE, "could not commit: the leader changed during the transaction")
         .with_hint(RETRY_HINT)
 }
 
-/// Answers by request id. Ids rise with time, so the smallest goes first.
+/// The outcomes by request id. Ids increase over time, so the smallest id is dropped first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Requests {
     answers: BTreeMap<u64, Outcome>,
@@ -56,7 +58,7 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// The answer of a request that was seen before or is too old to tell.
+    /// The stored outcome of a request that was seen before, or `Refused` if the request is too old to tell.
     pub(crate) fn known(&self, request: u64) -> Option<Outcome> {
         if request == 0 {
             return None;
@@ -67,7 +69,7 @@ impl Requests {
         }
     }
 
-    /// Keeps an answer.
+    /// Stores the outcome of a request.
     pub(crate) fn remember(&mut self, request: u64, outcome: Outcome) {
         if request == 0 {
             return;
@@ -82,24 +84,25 @@ impl Requests {
 }
 
 /// The waiters in this process for the outcomes of entries, by log position. The position includes the term: a leader that was
-/// deposed and leads again may have two entries of its own at one index, of which the first was never committed.
+/// deposed and elected again may have proposed two entries at one index, of which the first was never committed.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes(Mutex<HashMap<Slot, Expected>>);
 
 #[derive(Debug)]
 struct Expected {
     outcome: Outcome,
-    /// What others wait for until the entry is applied.
+    /// The locks that are released when the entry is applied.
     locks: Option<LockSet>,
 }
 
 impl Outcomes {
-    /// Registers interest in the entry at this place. The locks are freed with its outcome, before its proposer has woken up.
+    /// Registers interest in the entry at this position. The locks are released when its outcome is set, before its proposer
+    /// wakes up.
     pub(crate) fn expect(&self, slot: Slot, locks: Option<LockSet>) {
         self.0.lock().insert(slot, Expected { outcome: Outcome::Refused, locks });
     }
 
-    /// Tells who is interested.
+    /// Stores the outcome of an entry for its proposer, if one is waiting, and releases the proposer's locks.
     pub(crate) fn set(&self, slot: Slot, outcome: Outcome) {
         let mut known = self.0.lock();
         let Some(expected) = known.get_mut(&slot) else { return };
@@ -116,7 +119,7 @@ impl Outcomes {
     }
 }
 
-/// Whether an error leaves open if the entry took effect.
+/// Whether an error leaves it unknown if the entry took effect.
 pub(crate) fn is_outcome_unknown(error: &Error) -> bool {
     error.state() == SqlState::TRANSACTION_RESOLUTION_UNKNOWN
 }

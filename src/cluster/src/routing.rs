@@ -1,4 +1,4 @@
-//! Clients may connect to any node; one node serves their sessions. What arrives elsewhere is passed on as it is.
+//! Routes sessions to the leader. A client may connect to any node, which forwards the connection unchanged if necessary.
 
 mod session_service;
 
@@ -20,9 +20,9 @@ use std::time::{Duration, Instant};
 /// How long a client waits for a cluster that is electing a leader.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(50);
-/// When a client has waited for so long, this node looks whether it is cut off,
+/// When a client has waited this long, this node checks whether it is cut off from the others.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// which it is if too few others answer within this.
+/// This node is cut off if too few others respond within this time.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Where a new session is served.
@@ -30,7 +30,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 pub enum Served {
     /// On this node.
     Here,
-    /// On that node, by this connection.
+    /// On the given node, through this connection.
     There(NodeId, Stream),
 }
 
@@ -48,14 +48,16 @@ impl SessionRouter {
         SessionRouter { replica, leadership, session_service: Default::default() }
     }
 
-    /// Finds the node that serves sessions, and waits for one while others can still elect it: 57P03 if that takes too long, and soon where too
-    /// few of them answer, so that a client which knows other nodes goes there. `head` is what that node should know of the client.
+    /// Finds the node that serves sessions, and waits while the nodes can still elect one. Fails with 57P03 if that takes too
+    /// long. It fails early if too few nodes respond, so that a client that knows other nodes tries those. `head` is the
+    /// information about the client that the serving node needs.
     pub async fn route_session(&self, head: &[u8]) -> Result<Served> {
         let Some(nodes) = &self.replica.nodes else { return Ok(Served::Here) };
         self.unless_cut_off(nodes, self.find_leader(nodes, head)).await
     }
 
-    /// Tries something that needs a leader until it gives a value, for as long as [`Self::route_session`] would wait for one.
+    /// Retries an operation that needs a leader until it returns a value, for as long as [`Self::route_session`] would wait for a
+    /// leader.
     pub(crate) async fn retry_until_leader<T, F>(&self, attempt: impl Fn() -> F) -> Result<T>
     where
         F: Future<Output = Result<Option<T>>>,
@@ -117,19 +119,21 @@ impl SessionRouter {
         }
     }
 
-    /// Whether a quorum still takes this node for the leader: one that was cut off learns late that it is none.
+    /// Whether a quorum still accepts this node as the leader. A leader that was cut off learns only later that it has been
+    /// deposed.
     async fn is_followed(&self) -> bool {
-        // A single server would ask its bucket, whose delay is no lack of a leader. Each statement checks for a fence itself.
+        // A single server would check its bucket, but a slow bucket does not mean that there is no leader. Each statement checks
+        // for a fence itself.
         let Some(group) = self.replica.data.values().next().filter(|_| !self.replica.is_sole_voter()) else {
             return true;
         };
         matches!(tokio::time::timeout(ANSWER_MAX, self.leadership.wait_readable(group)).await, Ok(Ok(())))
     }
 
-    /// Returns once this node has tried for a while to reach as many others as make a majority with it, and has not.
+    /// Returns once this node has failed for a while to reach enough other voters to form a majority.
     async fn is_cut_off(&self, nodes: &Nodes) {
         loop {
-            // Mostly the client has its place by then.
+            // Usually the client's session has been routed by then.
             tokio::time::sleep(PATIENCE).await;
             if tokio::time::timeout(ANSWER_MAX, self.reach_majority(nodes)).await.is_err() {
                 return;
@@ -161,8 +165,8 @@ impl SessionRouter {
         }
     }
 
-    /// Fails with 57P03 unless a caller is a member of the cluster, at the address that it has proved. The leader believes what the caller says
-    /// about a client's address and login. A node that has just moved tries again until its new address is recorded.
+    /// Fails with 57P03 unless a caller is a member of the cluster, at the address that it has proved. The leader trusts the
+    /// caller's claims about a client's address and login. A node that has just moved retries until its new address is recorded.
     pub(crate) fn require_member(&self, hello: &Hello) -> Result<()> {
         if self
             .replica
@@ -178,7 +182,7 @@ impl SessionRouter {
         Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message))
     }
 
-    /// The next client that another node passes on; never returns on a server without others.
+    /// Waits for the next client that another node forwards. Never returns on a single server.
     pub async fn next_passed_session(&self) -> PassedSession {
         let Some(nodes) = &self.replica.nodes else { return std::future::pending().await };
         match nodes.taken.lock().await.recv().await {

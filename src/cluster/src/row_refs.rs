@@ -22,7 +22,7 @@ impl RowRefSet {
         }
     }
 
-    /// Whether it has a row.
+    /// Whether the set contains a row.
     pub fn contains(&self, row: RowRef) -> bool {
         self.0.get(&row.shard).is_some_and(|rows| rows.contains(row.row.0))
     }

@@ -1,5 +1,6 @@
-//! The reads and writes of serializable transactions, and the test whether they conflict. A read is a filter, and a write is the old and
-//! the new version of a row, so phantoms are found without locks on ranges. Past any of the limits here, a whole table counts.
+//! The reads and writes of serializable transactions, and the test whether they conflict. A read is a filter, and a write is the
+//! old and the new version of a row, so phantoms are found without locks on ranges. Past any of the limits here, a whole table
+//! counts.
 
 use arrow::record_batch::RecordBatch;
 use hashbrown::{HashMap, HashSet};
@@ -23,12 +24,12 @@ const COMMIT_BYTES_MAX: usize = 32 << 20;
 /// The most evaluations of a filter in one validation, which other commits wait for.
 const EVALUATIONS_MAX: usize = 20_000;
 
-/// What one transaction has read and written.
+/// The reads and writes of one transaction.
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
     /// The term in which it took its snapshot. A leader knows only the commits of its own term.
     pub(crate) term: Option<Term>,
-    /// The copies of a template have the same table oids.
+    /// The database is recorded because the copies of a template have the same table oids.
     pub(crate) database: DatabaseId,
     pub(crate) reads: HashMap<TableId, TableReads>,
     pub(crate) writes: HashMap<TableId, TableWrites>,
@@ -83,7 +84,7 @@ impl TableReads {
     }
 }
 
-/// `None` if the filter cannot be evaluated for these rows.
+/// Whether any of the rows passes the filter. `None` if the filter cannot be evaluated for these rows.
 fn any_passes(filter: &dyn RowFilter, rows: &RecordBatch) -> Option<bool> {
     let position = |id: &ColumnId| {
         let id = id.to_string();

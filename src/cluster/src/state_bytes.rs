@@ -1,4 +1,5 @@
-//! The frame around a state machine's checkpoint: magic with version, part count, parts with lengths, crc32c of all before it.
+//! Frames the checkpoint of a state machine. A frame consists of a magic number with the version, the number of parts, each part
+//! with its length, and a crc32c of all preceding bytes.
 
 use quiver_base::{Error, Result};
 
@@ -6,7 +7,7 @@ use quiver_base::{Error, Result};
 pub(crate) fn encode(magic: &[u8; 4], parts: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let mut out = [*magic, [0; 4]].concat();
     let mut count = 0u32;
-    // One at a time: all of them may be much.
+    // The parts are produced one at a time, because together they may take a lot of memory.
     for part in parts {
         out.extend_from_slice(&(part.len() as u64).to_le_bytes());
         out.extend_from_slice(&part);
@@ -18,13 +19,14 @@ pub(crate) fn encode(magic: &[u8; 4], parts: impl Iterator<Item = Vec<u8>>) -> V
     out
 }
 
-/// The parts of a frame; XX001 if it is damaged or of another version.
+/// Returns the parts of a frame. Fails with XX001 if it is damaged or has another version.
 pub(crate) fn decode<'a>(magic: &[u8; 4], bytes: &'a [u8]) -> Result<Vec<&'a [u8]>> {
     parse(magic, bytes)
         .ok_or_else(|| Error::corrupt(format!("a checkpoint of kind {}", String::from_utf8_lossy(magic))))
 }
 
-/// The parts of a frame of any of the versions in `magics`; XX001 if it is damaged or of another version.
+/// Returns the parts of a frame that has one of the versions in `magics`. Fails with XX001 if it is damaged or has another
+/// version.
 pub(crate) fn decode_any<'a>(magics: &[&[u8; 4]], bytes: &'a [u8]) -> Result<Vec<&'a [u8]>> {
     let known = magics.iter().find(|magic| bytes.starts_with(magic.as_slice()));
     decode(known.or(magics.last()).unwrap_or(&b"????"), bytes)

@@ -1,5 +1,5 @@
-//! A query node or a data node: a process with a cache over the cluster's object store, and no log, vote, catalog or sessions. It tells every
-//! replica that it is there, and does what they ask.
+//! Runs a query node or a data node: a process with a cache of the cluster's object store, and without a log, a vote, a catalog
+//! or sessions. It sends heartbeats to every replica, and serves their requests.
 
 use crate::cluster::ownership;
 use crate::config::ClusterConfig;
@@ -25,12 +25,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// Between heartbeats to a replica.
+/// The interval between heartbeats to a replica.
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// Between tries to reach one, and looks for new ones.
+/// The interval between attempts to reach a replica, and between checks for new replicas.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// A running node without state.
+/// A running stateless node.
 #[derive(Debug)]
 pub struct StatelessNode {
     role: WorkerRole,
@@ -45,17 +45,17 @@ pub struct StatelessNode {
     executor: Executor,
     threads: usize,
     join: Vec<String>,
-    /// For each replica that hears this node now, the replicas that it knows of.
+    /// For each replica that currently receives this node's heartbeats, the replicas that it knows of.
     heard_by: Mutex<BTreeMap<String, Vec<String>>>,
     has_joined: AtomicBool,
-    /// Why a replica will never take this node.
+    /// The error with which a replica has permanently refused this node.
     refusal: Mutex<Option<Error>>,
     warnings: LogThrottle,
     _lock: File,
 }
 
 impl StatelessNode {
-    /// Opens the cache, waits until a cluster has marked the object store as its own, and takes calls of that cluster.
+    /// Opens the cache, waits until a cluster has claimed the object store, and then accepts calls from that cluster.
     pub async fn open(
         config: ClusterConfig,
         role: WorkerRole,
@@ -125,22 +125,22 @@ impl StatelessNode {
         Ok(node)
     }
 
-    /// Where replicas call it.
+    /// The address at which replicas call this node.
     pub fn address(&self) -> &str {
         self.endpoint.address()
     }
 
-    /// Whether a replica hears it.
+    /// Whether any replica receives this node's heartbeats.
     pub fn is_ready(&self) -> bool {
         !self.heard_by.lock().is_empty()
     }
 
-    /// Searches that it has answered since it started.
+    /// The number of searches that this node has answered since it started.
     pub fn searches(&self) -> u64 {
         self.searcher.answered()
     }
 
-    /// Merges and index builds that it has done since it started.
+    /// The number of merges and index builds that this node has finished since it started.
     pub fn jobs(&self) -> u64 {
         self.executor.jobs_done()
     }
@@ -154,8 +154,8 @@ impl StatelessNode {
         metrics
     }
 
-    /// Sends heartbeats to all replicas, following them as they come and go. Returns only if one refuses this node for good before any has
-    /// taken it, or if its cluster has been replaced.
+    /// Sends heartbeats to all replicas, and follows the changes of membership. Returns only if a replica permanently refuses
+    /// this node before any has accepted it, or if its cluster has been replaced.
     pub async fn run(self: Arc<Self>) -> Error {
         let mut beating: BTreeMap<String, JoinHandle<()>> = BTreeMap::new();
         loop {

@@ -1,4 +1,4 @@
-//! Numbers about a node, for metrics and views, and a check of everything it stores. Changes nothing.
+//! Reads the statistics of a node for metrics and views, and verifies the objects that it stores. It changes nothing.
 
 use crate::replica::Replica;
 use quiver_base::{Error, GroupId, IndexId, LogIndex, ReplicaId, Result, ShardId, Term};
@@ -6,10 +6,10 @@ use quiver_catalog::Table;
 use quiver_storage::{SegmentSummary, ShardStats};
 use std::collections::BTreeMap;
 
-/// Numbers about a table.
+/// The statistics of a table.
 #[derive(Clone, Debug, Default)]
 pub struct TableStats {
-    /// Of each shard.
+    /// The statistics of each shard.
     pub shards: Vec<ShardStats>,
 }
 
@@ -35,23 +35,23 @@ impl TableStats {
 pub struct GroupStats {
     /// The group; 0 holds the catalog.
     pub group: GroupId,
-    /// The term in which this node leads it.
+    /// The term in which this node is the group's leader, if it is.
     pub leads_in: Option<Term>,
-    /// The number of the node that leads it, if one is known.
+    /// The node number of the leader, if one is known.
     pub leader: Option<ReplicaId>,
     /// The current term.
     pub term: Term,
-    /// Numbers of the nodes that vote.
+    /// The node numbers of the voters.
     pub voters: Vec<u64>,
-    /// Numbers of those that learn.
+    /// The node numbers of the learners.
     pub learners: Vec<u64>,
-    /// The last entry that is on a quorum.
+    /// The last entry that a quorum has committed.
     pub commit: LogIndex,
-    /// The last entry that takes effect here.
+    /// The last entry that this node has applied.
     pub applied: LogIndex,
-    /// The entry that the newest checkpoint covers.
+    /// The last entry that the newest checkpoint covers.
     pub checkpoint: LogIndex,
-    /// Bytes applied since then: what a restart replays.
+    /// The bytes of log that were applied since that checkpoint, which a restart replays.
     pub log_bytes: u64,
     /// How long the last write to the log took, with its fsync.
     pub last_fsync_micros: u64,
@@ -64,7 +64,7 @@ pub struct Statistics<'a> {
 }
 
 impl Statistics<'_> {
-    /// Numbers about a table.
+    /// The statistics of a table.
     pub fn table_stats(self, table: &Table) -> TableStats {
         let stats =
             |id: &ShardId| self.replica.shard(*id).map_or_else(ShardStats::default, |shard| shard.stats());
@@ -88,7 +88,7 @@ impl Statistics<'_> {
         found
     }
 
-    /// Numbers about this node's groups; none once it has stopped.
+    /// The statistics of this node's groups. The list is empty once the node has stopped.
     pub fn group_stats(self) -> Vec<GroupStats> {
         let statuses = self.replica.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
         let mut groups: Vec<GroupStats> = statuses

@@ -1,13 +1,14 @@
-//! The clock of the history. It shows the system's time, but ignores a jump of that time until the jump has lasted.
+//! The clock for commit timestamps and the retained history. It follows the system time, but ignores a jump of that time until
+//! the jump has lasted for a while.
 //!
-//! Commit timestamps never decrease, and history that has expired cannot come back. A system clock that is a day ahead for a moment would
-//! otherwise erase the history, and make the past unreadable for a day.
+//! Commit timestamps never decrease, and history that has expired cannot come back. A system clock that is a day ahead for a
+//! moment would otherwise erase the history, and make the past unreadable for a day.
 
 use parking_lot::Mutex;
 
-/// A change of the system's time by at most this many microseconds is followed at once.
+/// A change of the system time by at most this many microseconds is followed immediately.
 const STEP_MAX_US: i64 = 1_000_000;
-/// A larger one is followed after this many microseconds.
+/// A larger change is followed after this many microseconds.
 const SETTLING_US: i64 = 60_000_000;
 
 /// Offsets are the system's time minus the time since the boot, which nobody can set.

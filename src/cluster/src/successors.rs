@@ -1,4 +1,5 @@
-//! Remembers which row version has replaced which, so that a statement that meets a changed row can follow it to its newest version.
+//! Remembers which row version has replaced which, so that a statement that meets a changed row can follow it to its newest
+//! version.
 //!
 //! Only the leader has these links, in memory. A link is needed as long as some snapshot still shows its old version.
 
@@ -33,7 +34,8 @@ struct State {
     term: Term,
     /// The link of a commit that has failed leads to a row that does not exist, which is the same as having no link.
     links: Links,
-    /// The lists whose runs are not in `links`, oldest first. A link in `links` is newer than any link from the same row in these.
+    /// The lists whose runs are not in `links`, oldest first. A link in `links` is newer than any link from the same row in
+    /// these.
     long_lists: Vec<Arc<LinkList>>,
     commits: VecDeque<Commit>,
     bytes: usize,
@@ -75,7 +77,7 @@ impl Links {
         }
     }
 
-    /// Removes what later runs have left of one.
+    /// Removes the parts of a run that later runs have not replaced.
     fn remove(&mut self, run: &LinkRun) {
         self.0.extract_if(run.from..run.end(), |from, part| run.get(*from) == Some(part.to)).for_each(drop);
     }
@@ -100,7 +102,8 @@ impl Successors {
         }
     }
 
-    /// Lets announced links be dropped later, once their commit has succeeded or failed. Returns whether it is time to [trim](Self::trim).
+    /// Lets announced links be dropped later, once their commit has succeeded or failed. Returns whether it is time to
+    /// [trim](Self::trim).
     pub(crate) fn settle(
         &self,
         links: Arc<LinkList>,

@@ -1,5 +1,5 @@
-//! Three nodes in one process over a wire in memory, with the real log, shard and transaction code: what a distributed cluster
-//! is made of, before there are sockets between its nodes. For tests only.
+//! A test cluster of three nodes in one process. It runs the real log, shard and transaction code over an in-memory network
+//! instead of sockets.
 
 #![allow(clippy::expect_used)] // a broken test set-up is a failed test
 
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// Nodes that share a network and an object store, and no disk.
+/// Nodes that share a network and an object store. Each has its own data directory.
 pub struct Nodes {
     network: Network,
     objects: TempDir,
@@ -30,14 +30,14 @@ struct Member {
     watcher: Watcher,
 }
 
-/// Opens a folder with a place among others; nothing leads yet.
+/// Opens the data directory of a node that belongs to a cluster. No leader is elected yet.
 pub(crate) async fn open_seat(config: ClusterConfig, seat: Seat) -> Result<Arc<Cluster>> {
     let folder = Folder::open(&config.data_dir)?;
     Cluster::open_folder(config, folder, seat).await
 }
 
 impl Nodes {
-    /// Three nodes that hold every group together; none leads yet.
+    /// Starts three nodes that replicate every group. No leader is elected yet.
     pub async fn start(seed: u64, change: fn(&mut ClusterConfig)) -> Nodes {
         let objects = tempfile::tempdir().expect("a folder for objects");
         let mut nodes = Nodes { network: Network::new(seed), objects, members: BTreeMap::new(), change };
@@ -104,7 +104,8 @@ impl Nodes {
         }
     }
 
-    /// Who leads hands over; if nobody does, the node stands. Returns whether it leads.
+    /// Asks the current leader to transfer its leadership to the node, or starts an election if there is no leader. Returns
+    /// whether the node is already the leader.
     async fn ask_to_lead(&self, cluster: &Cluster, group: GroupId) -> bool {
         let raft = cluster.replica.proposer.raft().expect("it runs");
         if raft.is_leader(group) {
@@ -113,7 +114,7 @@ impl Nodes {
         let others =
             self.members.values().filter_map(|member| member.cluster.as_ref()?.replica.proposer.raft().ok());
         let to = raft.status(group).map(|status| status.replica);
-        // Refusals are expected: a leader that was cut off, a vote that somebody else is about to win.
+        // Refusals are expected: the leader may be cut off, or another node may be about to win an election.
         match (others.into_iter().find(|other| other.is_leader(group)), to) {
             (Some(leader), Some(to)) => drop(leader.transfer_leader(group, to).await),
             _ => drop(raft.campaign(group).await),
@@ -121,7 +122,7 @@ impl Nodes {
         false
     }
 
-    /// Stops a node without a word to the others.
+    /// Stops a node without notifying the others.
     pub async fn stop(&mut self, id: u64) {
         self.network.detach(NodeId(id));
         if let Some(cluster) = self.members.get_mut(&id).and_then(|member| member.cluster.take()) {
@@ -134,7 +135,8 @@ impl Nodes {
         self.open(id, FirstStart::Alone).await;
     }
 
-    /// A stopped node's disk is lost: the node that leads replaces its replicas with new ones, which learn, then vote.
+    /// Simulates the loss of a stopped node's disk. The leader replaces the node's replicas with new ones, which start as
+    /// learners and then become voters.
     pub async fn replace(&mut self, leader: u64, id: u64, replica: ReplicaId) {
         let leading = self.lead(leader).await;
         let raft = leading.replica.proposer.raft().expect("it runs");
@@ -146,7 +148,7 @@ impl Nodes {
         self.add(id, FirstStart::Join(replica)).await;
         for group in groups {
             while let Err(error) = raft.add_learner(group, Peer { replica, node: NodeId(id) }).await {
-                // A busy machine can cost it the lead.
+                // On a busy machine, the leader can lose its leadership.
                 assert_eq!(error.state(), SqlState::CANNOT_CONNECT_NOW, "{error}");
                 self.lead(leader).await;
             }
@@ -171,7 +173,7 @@ impl Nodes {
         self.network.partition(&[NodeId(id)], &others);
     }
 
-    /// Mends the network.
+    /// Ends all network partitions.
     pub fn heal(&self) {
         self.network.heal();
     }

@@ -3,7 +3,8 @@
 use quiver_base::{Error, Result, yield_to_others};
 use tokio::sync::oneshot;
 
-/// Runs work on a thread of its own that yields the processors to all others, as do threads that it starts: what searches wait for comes first.
+/// Runs work on a dedicated low-priority thread, so that searches get the CPUs first. Threads that the work starts inherit this
+/// priority.
 pub(crate) async fn yielding<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
@@ -14,7 +15,7 @@ pub(crate) async fn yielding<T: Send + 'static>(
     .await
 }
 
-/// Runs work on a thread of its own, which leaves the runtime's blocking threads to statements.
+/// Runs work on a dedicated thread, which leaves the runtime's blocking threads to statements.
 pub(crate) async fn on_own_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {

@@ -57,22 +57,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How a transaction begins.
+/// The options with which a transaction begins.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TxnOptions {
     /// Isolation level.
     pub isolation: Isolation,
-    /// Writes fail with 25006.
+    /// Whether writes fail with 25006.
     pub read_only: bool,
-    /// lock_timeout; 55P03 past it.
+    /// The value of lock_timeout. A longer wait for a lock fails with 55P03.
     pub lock_timeout: Option<Duration>,
-    /// Whose it is, by a number above 0: deadlocks with other locks of the same session are found. 0: nobody's.
+    /// The id of the transaction's session, or 0 if it has none. Deadlock detection uses it to include the session's other locks.
     pub session: u64,
-    /// What it reads on a node that follows.
+    /// The requirements for the transaction's reads on a follower.
     pub reads: Reads,
 }
 
-/// A row version somewhere in a table.
+/// Identifies a row version in a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RowRef {
     /// The shard that holds the row.
@@ -81,38 +81,39 @@ pub struct RowRef {
     pub row: RowId,
 }
 
-/// What to do with a row whose key is taken.
+/// How an insert treats a row whose key already exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConflictMode {
-    /// 23505, with PostgreSQL's DETAIL line.
+    /// Fail with 23505 and PostgreSQL's DETAIL line.
     Error,
-    /// Report it and insert the others: of the named keys (all keys if empty); other keys still raise 23505.
+    /// Report conflicts on the named keys, or on all keys if the list is empty, and insert the other rows. Other keys still raise
+    /// 23505.
     Report(Vec<IndexId>),
     /// As `Report`, for a statement that goes on to set a key of the existing rows. It also waits for FOR KEY SHARE.
     ReportToSetKey(Vec<IndexId>),
-    /// Report conflicts on the named keys and insert the other rows, as `Report` does, but leave the existing rows alone: they do not stay locked.
+    /// Report conflicts on the named keys and insert the other rows, as `Report` does, but do not keep the existing rows locked.
     Skip(Vec<IndexId>),
 }
 
-/// What a row of an insert collided with.
+/// The row with which an inserted row conflicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prior {
-    /// A row that was there: committed (and now locked by this transaction) or written earlier by this transaction.
+    /// An existing row. It is either committed and now locked by this transaction, or was written earlier by this transaction.
     Row(RowRef),
     /// A row of this same batch, by position.
     SameBatch(usize),
 }
 
-/// Which rows of a batch went in.
+/// Which rows of a batch were inserted.
 #[derive(Clone, Debug, Default)]
 pub struct InsertOutcome {
-    /// Positions inserted, ascending, and where they are now.
+    /// The positions of the inserted rows in ascending order, each with its new row version.
     pub inserted: Vec<(usize, RowRef)>,
-    /// Positions left out because a key was taken, ascending.
+    /// The positions of the rows that were left out because of a key conflict, in ascending order.
     pub conflicts: Vec<(usize, Prior)>,
 }
 
-/// A transaction. Dropping it rolls back. Its reads, locks and checks happen where the leader of its database's group is.
+/// A transaction. Dropping it rolls it back. Its writes, locks and checks happen on the leader. On a follower, it can only read.
 #[derive(Debug)]
 pub struct Txn {
     cluster: Arc<Cluster>,
@@ -137,15 +138,15 @@ pub struct Txn {
     /// The transaction's id in the log, once it has staged rows there.
     staged: Option<TxnId>,
     edits: Vec<CatalogEdit>,
-    /// How many of them are of statements before this one.
+    /// The number of `edits` that earlier statements have made.
     edits_before: usize,
-    /// What it has changed, in the versions that the changes were made from.
+    /// The catalog objects that the transaction has changed, with the versions on which the changes are based.
     made_from: BTreeMap<CatalogObject, Option<u64>>,
-    /// Others have changed the catalog before the statement had its locks.
+    /// Whether another transaction changed the catalog before the statement had its locks.
     catalog_changed_meanwhile: bool,
     /// Set if the current statement [lets writers pass](Txn::let_writers_pass).
     online: Option<edits::OnlineStatement>,
-    /// The committed catalog that `catalog` was made from.
+    /// The committed catalog on which `catalog` is based.
     base: Arc<Catalog>,
     catalog: Arc<Catalog>,
     database: Arc<Database>,
@@ -157,7 +158,7 @@ pub struct Txn {
     is_reader: bool,
     /// The buffered rows and the staged ones that queries read in place of the present ones. See [`Txn::hide_writes_since`].
     earlier_writes: Option<(Arc<buffer::Written>, Option<TxnId>)>,
-    /// How often it has begun to stage rows.
+    /// How often the transaction has begun to stage rows.
     stagings: u64,
     past: Option<Box<past::Reading>>,
     /// The time at which rows count as expired, in microseconds since 1970.
@@ -166,13 +167,13 @@ pub struct Txn {
     installs: u64,
     savepoints: Vec<Mark>,
     memory: Reservation,
-    /// For deferred keys, and for the rows that it removes from its clones.
+    /// The memory for deferred keys, and for the rows that the transaction removes from its clones.
     bookkeeping: Reservation,
-    /// The most that its deletes and the links between its versions have taken.
+    /// The peak memory of the transaction's deletes and of the links between its row versions.
     deletes_memory: Reservation,
     /// The session's own transactional state.
     undoable: Option<Arc<dyn Undoable>>,
-    /// Dropped with the transaction.
+    /// Values that are dropped with the transaction.
     kept: Vec<Box<dyn Any + Send + Sync>>,
     /// The session's temporary objects.
     temporary: Option<Arc<temporary::TemporarySpace>>,
@@ -183,7 +184,7 @@ pub struct Txn {
     duplicates: deferred_keys::Duplicates,
     /// The indexes whose files a cloned shard has inherited. The commit does not wait for them to be built.
     cloned_indexes: hashbrown::HashSet<(ShardId, IndexId)>,
-    /// What a serializable transaction has read and written, from its snapshot on.
+    /// The reads and writes of a serializable transaction since its snapshot.
     footprint: Option<Arc<Mutex<Footprint>>>,
 }
 
@@ -199,7 +200,7 @@ impl Txn {
     pub(crate) fn new(cluster: Arc<Cluster>, database_id: DatabaseId, options: TxnOptions) -> Txn {
         let base = cluster.replica.meta.catalog();
         let database = base.databases.get(&database_id).cloned().unwrap_or_else(|| {
-            // Dropped since the session connected: the first statement says so.
+            // The database was dropped after the session connected. The first statement reports the error.
             Arc::new(Database::new(database_id, "", quiver_catalog::BOOTSTRAP_ROLE, GroupId(1)))
         });
         let group = cluster.replica.data_group(database.group);
@@ -262,7 +263,7 @@ impl Txn {
         self.locks.set.count_in(memory.empty());
     }
 
-    /// Takes the snapshot that the next statement reads: a new one under READ COMMITTED, the first again otherwise.
+    /// Takes the snapshot that the next statement reads. READ COMMITTED takes a new one, and the other levels keep the first.
     pub async fn begin_statement(&mut self) -> Result<()> {
         self.show_writes();
         if self.is_reader {
@@ -284,7 +285,7 @@ impl Txn {
                 self.group.wait_resolved(*txn).await;
             }
             let reads_newest = !self.has_snapshot || self.options.isolation == Isolation::ReadCommitted;
-            // The lease that the transaction began with will do if that was just now and nothing was committed since.
+            // The transaction's initial lease can be reused if it is still new and nothing has been committed since.
             let will_do =
                 !self.has_snapshot && self.lease.read_ts == self.group.last_commit() && self.lease.is_new();
             if reads_newest {
@@ -306,7 +307,8 @@ impl Txn {
         }
     }
 
-    /// Whether another node leads its group: it can read then, and nothing else. A follower's session stays so until its node serves.
+    /// Whether the transaction runs on a follower, where it can only read. A follower's session stays in that mode after an
+    /// election, until its node starts serving as the leader.
     fn follows(&self) -> bool {
         let is_being_elected = || self.options.reads.since.is_some() && !self.cluster.leadership.is_serving();
         self.cluster.replica.has_other_nodes() && (self.group.term.borrow().0 == 0 || is_being_elected())
@@ -327,7 +329,8 @@ impl Txn {
         self.rebase(catalog)
     }
 
-    /// Returns once this node has applied all that the next statement has to see. That statement then asks no question of its own.
+    /// Waits until this node has applied everything that the next statement must see. That statement then sends no request of its
+    /// own to the leader.
     pub async fn catch_up(&self) -> Result<()> {
         if self.follows() {
             self.cluster.read_snapshots.for_follower_read(&self.group, &self.options.reads).await?;
@@ -335,28 +338,29 @@ impl Txn {
         Ok(())
     }
 
-    /// What it has to read from now on, on a node that follows.
+    /// Sets the requirements for later reads on a follower.
     pub fn set_reads(&mut self, reads: Reads) {
         let seen = self.options.reads.seen.max(reads.seen);
         self.options.reads = Reads { seen, ..reads };
     }
 
-    /// The last cut that it has read.
+    /// The last read snapshot that the transaction has used.
     pub fn last_cut(&self) -> Cut {
         self.options.reads.seen
     }
 
-    /// How long it waits for a lock from now on.
+    /// Sets how long the transaction waits for a lock.
     pub fn set_lock_timeout(&mut self, timeout: Option<Duration>) {
         self.locks.set_timeout(timeout);
     }
 
-    /// What the current statement sees, own writes included.
+    /// The data that the current statement sees, including the transaction's own writes.
     pub fn read_view(&self) -> ReadView {
         self.view(self.lease.clone(), self.footprint.clone())
     }
 
-    /// What is committed now, own writes included: for a rewrite that must not miss what was committed while it waited for a lock.
+    /// The newest committed data, with the transaction's own writes. A rewrite uses it so as not to miss the commits that
+    /// happened while it waited for a lock.
     pub fn newest_view(&self) -> ReadView {
         self.view(Arc::new(self.group.leases.take(|| self.group.last_commit())), None)
     }
@@ -375,12 +379,12 @@ impl Txn {
         self.options.isolation == Isolation::ReadCommitted && !self.is_reader
     }
 
-    /// The catalog with own DDL.
+    /// The catalog, including the transaction's own DDL.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.catalog.clone()
     }
 
-    /// The database with own DDL.
+    /// The database, including the transaction's own DDL.
     pub fn database(&self) -> Arc<Database> {
         self.database.clone()
     }
@@ -410,7 +414,7 @@ impl Txn {
         self.database.schemas.get(&table.schema).map(|schema| schema.name.clone()).unwrap_or_default()
     }
 
-    /// Keeps something until the transaction has ended, in whatever way.
+    /// Keeps a value alive until the transaction ends, whether it commits or not.
     pub fn keep(&mut self, held: impl Any + Send + Sync) {
         self.kept.push(Box::new(held));
     }
@@ -446,7 +450,7 @@ impl Txn {
         rows.iter().any(|row| self.buffer.is_deleted(row.shard, row.row))
     }
 
-    /// Whether all rows of other transactions are still there in the newest committed state.
+    /// Whether all these rows, which other transactions wrote, still exist in the newest committed state.
     fn are_live(&self, rows: &[RowRef]) -> bool {
         let mut by_shard: BTreeMap<ShardId, Vec<RowId>> = BTreeMap::new();
         for row in rows {
@@ -457,7 +461,7 @@ impl Txn {
         })
     }
 
-    /// Ends locked row versions. Rows named twice are ended once. Returns how many.
+    /// Deletes locked row versions, and returns their number. A row that is listed twice counts once.
     pub async fn delete(&mut self, table: &Arc<Table>, rows: &[RowRef]) -> Result<usize> {
         self.begin_write(table).await?;
         self.lock_for_removal(table, rows).await?;
@@ -484,19 +488,19 @@ impl Txn {
         Ok(ended)
     }
 
-    /// Fresh oids.
+    /// Allocates an oid.
     pub fn new_oid(&mut self) -> u32 {
         self.cluster.ids.allocate_oid()
     }
 
-    /// Fresh shards for a table in a schema.
+    /// Allocates the shard ids for a table in a schema.
     pub fn new_shards(&mut self, schema: u32, count: usize) -> Vec<ShardId> {
         let offset = if schema == quiver_catalog::TEMPORARY_SCHEMA { FIRST_TEMPORARY_SHARD } else { 0 };
         let first = offset + self.cluster.ids.allocate_shards(count as u64);
         (first..first + count as u64).map(ShardId).collect()
     }
 
-    /// Forgets everything.
+    /// Rolls the transaction back, and discards its staged rows.
     pub async fn rollback(self) {
         let Some(txn) = self.staged else { return };
         let abort = self.cluster.recovery.abort_staged(&self.group, txn);
@@ -515,7 +519,7 @@ impl Drop for Txn {
         }
         self.cluster.sequences.own.forget(self.options.session, &self.edits, &[]);
         if let Some(txn) = self.staged {
-            // What it staged is aborted by background maintenance if nobody has done so.
+            // Background maintenance aborts the staged rows, unless they have been committed or aborted already.
             self.cluster.recovery.unregister(txn);
             self.cluster.scheduler.wake();
         }

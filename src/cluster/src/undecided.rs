@@ -25,7 +25,8 @@ impl UndecidedPublishes {
         self.applied_term.store(term.0, Ordering::Release);
     }
 
-    /// Ends the protection of the publishes of earlier terms, and returns their shards. If one was applied, the manifest lists its objects.
+    /// Ends the protection of the publishes of earlier terms, and returns their shards. If a publish was applied, the manifest
+    /// lists its objects.
     pub(crate) fn release_decided(&self) -> Vec<ShardId> {
         let applied = Term(self.applied_term.load(Ordering::Acquire));
         let release = |(_, shard, publish): (Term, Weak<Shard>, Publish)| {

@@ -1,5 +1,5 @@
-//! How often tables and indexes were used since this process began, for the statistics views. Counted once a scan or a statement, never for
-//! each row.
+//! Counts how often tables and indexes were used since this process started, for the statistics views. The counters are updated
+//! once for each scan or statement, never for each row.
 
 use hashbrown::HashMap;
 use parking_lot::RwLock;
@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// So many tables and indexes are counted, dropped ones included; then all begin anew.
+/// The most tables and indexes that are counted, including dropped ones. Beyond that, all counters are reset.
 const RELATIONS_MAX: usize = 65_536;
 
-/// Tables and indexes in one report of a follower; the others are in the next.
+/// The most tables and indexes in one report of a follower. The next report has the others.
 const REPORTED_MAX: usize = 16_384;
 
 /// Counters by relation.
@@ -47,28 +47,28 @@ impl Counters {
     }
 }
 
-/// What was counted of a table or an index.
+/// The usage statistics of a table or an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RelationUsage {
-    /// Scans and searches: of a table those that went through no index.
+    /// The number of scans and searches. For a table, it counts only those that used no index.
     pub scans: u64,
     /// When the last of them began, in microseconds since 1970.
     pub last_scan_us: Option<i64>,
     /// Rows that statements inserted, whether they were committed or not.
     pub inserted: u64,
-    /// Rows that they updated.
+    /// Rows that statements updated.
     pub updated: u64,
-    /// Rows that they deleted.
+    /// Rows that statements deleted.
     pub deleted: u64,
-    /// How often VACUUM was asked for.
+    /// How often VACUUM was requested.
     pub vacuums: u64,
-    /// When it was done last.
+    /// When VACUUM last finished.
     pub last_vacuum_us: Option<i64>,
     /// The rows that were inserted since then.
     pub inserted_since_vacuum: u64,
     /// How often ANALYZE has run.
     pub analyzes: u64,
-    /// When it ran last.
+    /// When ANALYZE last ran.
     pub last_analyze_us: Option<i64>,
     /// The rows that were inserted, updated or deleted since then.
     pub changed_since_analyze: u64,
@@ -86,12 +86,12 @@ impl Default for Usage {
 }
 
 impl Usage {
-    /// A scan of a table that reads its rows one after the other.
+    /// Records a sequential scan of a table.
     pub fn scanned_table(&self, database: DatabaseId, table: TableId) {
         self.scanned(key(database, table.0), 1);
     }
 
-    /// A scan or a search through an index.
+    /// Records a scan or a search that uses an index.
     pub fn scanned_index(&self, database: DatabaseId, index: IndexId) {
         self.scanned(key(database, index.0), 1);
     }
@@ -111,7 +111,7 @@ impl Usage {
         });
     }
 
-    /// VACUUM is done.
+    /// Records a finished VACUUM.
     pub fn vacuumed(&self, database: DatabaseId, table: TableId) {
         self.count(key(database, table.0), |counters| {
             counters.vacuums.fetch_add(1, Ordering::Relaxed);
@@ -170,22 +170,22 @@ impl Usage {
         change(relations.entry(key).or_default());
     }
 
-    /// Forgets what has been counted of the table or index with an oid.
+    /// Resets the counters of the table or index with this oid.
     pub fn reset(&self, database: DatabaseId, oid: u32) {
         self.relations.write().remove(&key(database, oid));
     }
 
-    /// Since when there are counts, in microseconds since 1970.
+    /// The time at which counting started, in microseconds since 1970.
     pub fn since_us(&self) -> i64 {
         self.since_us.load(Ordering::Relaxed)
     }
 
-    /// Of a table.
+    /// The usage statistics of a table.
     pub fn table(&self, database: DatabaseId, table: TableId) -> RelationUsage {
         self.of(key(database, table.0))
     }
 
-    /// Of an index.
+    /// The usage statistics of an index.
     pub fn index(&self, database: DatabaseId, index: IndexId) -> RelationUsage {
         self.of(key(database, index.0))
     }
@@ -213,8 +213,8 @@ impl Usage {
     }
 }
 
-/// Identifies a relation in the cluster. One that is older than its database came from a template, and its oid is not unique. For the others,
-/// the key is the oid, which is what earlier releases report.
+/// Identifies a relation in the cluster. A relation that is older than its database came from a template, so its oid is not
+/// unique. For all others, the key is just the oid, as in the reports of earlier releases.
 fn key(database: DatabaseId, oid: u32) -> u64 {
     u64::from(oid) | if oid < database.0 { u64::from(database.0) << 32 } else { 0 }
 }

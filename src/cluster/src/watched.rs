@@ -1,4 +1,4 @@
-//! State machines that somebody watches: tests compare what replicas have after the same entry.
+//! Records the state of each state machine after every entry, so that tests can compare replicas at the same index.
 
 use crate::intercepted::intercept;
 use parking_lot::Mutex;
@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// States by group, as of the index they were taken at.
+/// The state of each group, with the log index at which it was taken.
 pub(crate) type States = BTreeMap<GroupId, (LogIndex, Vec<u8>)>;
 
-/// Who watches the groups of one node. Clones are handles of the same one.
+/// Records the states of one node's groups. Clones share the recorded states.
 #[derive(Clone, Default)]
 pub(crate) struct Watcher {
     is_watching: Arc<AtomicBool>,
@@ -19,7 +19,7 @@ pub(crate) struct Watcher {
 }
 
 impl Watcher {
-    /// The machine with this watcher.
+    /// Wraps a machine so that this watcher records its states.
     pub(crate) fn over(&self, machine: Box<dyn StateMachine>) -> Box<dyn StateMachine> {
         let watcher = self.clone();
         intercept(machine, move |machine, entry| {
@@ -31,7 +31,7 @@ impl Watcher {
         })
     }
 
-    /// From now on the state after every entry is kept.
+    /// Starts recording the state after every entry.
     pub(crate) fn watch(&self) {
         self.is_watching.store(true, Ordering::Release);
     }

@@ -1,21 +1,23 @@
-//! Work that a node does for another one: searches and distributed plans on query nodes, merges and index builds on data nodes and followers.
+//! Runs work on behalf of another node: searches and distributed plans on query nodes, and merges and index builds on data nodes
+//! and followers.
 //!
-//! Nodes without state are on no replicated list. Each sends heartbeats to every replica, and counts there for as long as that connection lasts.
+//! Stateless nodes are not in the replicated member list. Each sends heartbeats to every replica, and stays registered there for
+//! as long as that connection lasts.
 //!
 //! | file | job |
 //! |---|---|
 //! | `protocol.rs` | the messages |
-//! | `registry.rs` | the nodes without state that a replica hears |
+//! | `registry.rs` | the stateless nodes whose heartbeats a replica receives |
 //! | `placement.rs` | which query node has which segment |
-//! | `spread.rs` | searches over several query nodes, with second questions |
+//! | `spread.rs` | searches over several query nodes, with hedged requests |
 //! | `searcher.rs` | a query node's end of those searches |
 //! | `scan.rs` | the division of a scan among query nodes |
 //! | `run.rs` | one node's tasks in a run of a distributed plan |
 //! | `coordinator.rs` | the gateway's end of such a run |
-//! | `participant.rs` | a query node's end |
+//! | `participant.rs` | a query node's end of such a run |
 //! | `exchange.rs` | rows on their way between tasks |
 //! | `dispatch.rs` | the leader's end of a job |
-//! | `executor.rs` | the other end |
+//! | `executor.rs` | the executing node's end of a job |
 
 mod coordinator;
 mod dispatch;

@@ -1,5 +1,5 @@
-//! Advisory locks: numbers that applications give a meaning to. Held by a session as often as it took them, or to the end of its
-//! transaction.
+//! Advisory locks, which lock numbers whose meaning the application defines. A session holds a lock until it has released it as
+//! often as it took it, or until the end of its transaction.
 
 use super::Locks;
 use crate::locks::{ListedLock, LockSet, Mode, Resource};
@@ -8,20 +8,20 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What is locked.
+/// The key of an advisory lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AdvisoryKey {
-    /// Each database has its own.
+    /// The database, since each one has its own advisory locks.
     pub database: DatabaseId,
     /// The upper half of a bigint, or the first of two integers.
     pub high: u32,
-    /// The lower half, or the second.
+    /// The lower half of a bigint, or the second of two integers.
     pub low: u32,
-    /// Two integers, which are never the same lock as a bigint.
+    /// Whether the key consists of two integers. Such a key never conflicts with a bigint key.
     pub is_pair: bool,
 }
 
-/// As a deadlock's DETAIL names it.
+/// Formats the key as in the DETAIL of a deadlock.
 impl std::fmt::Display for AdvisoryKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let kind = if self.is_pair { 2 } else { 1 };
@@ -32,9 +32,9 @@ impl std::fmt::Display for AdvisoryKey {
 /// How a lock is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AdvisoryMode {
-    /// Others may share it.
+    /// Whether other sessions may share the lock.
     pub shared: bool,
-    /// To the end of the transaction, and not until it is given back.
+    /// Whether the lock lasts until the end of the transaction, instead of until it is released.
     pub to_transaction_end: bool,
 }
 
@@ -51,22 +51,23 @@ impl Counts {
     }
 }
 
-/// The advisory locks of one session. Freed on drop.
+/// The advisory locks of one session. Dropping this releases them.
 #[derive(Debug)]
 pub struct AdvisoryLocks {
     set: LockSet,
     by_session: HashMap<AdvisoryKey, Counts>,
-    /// Taken to the end of the transaction, in that order: savepoints go back in it.
+    /// The transaction-level locks in the order in which they were taken, so that a rollback to a savepoint can release the later
+    /// ones.
     by_transaction: Vec<(AdvisoryKey, bool)>,
 }
 
 impl Locks {
-    /// None yet, for a session.
+    /// Creates an empty set of advisory locks for a session.
     pub fn advisory_locks(self: &Arc<Self>, session: u64) -> AdvisoryLocks {
         AdvisoryLocks { set: self.new_set(session), by_session: HashMap::new(), by_transaction: Vec::new() }
     }
 
-    /// The locks of all sessions, those of rows and keys only if somebody waits for them.
+    /// The locks of all sessions. Locks on rows and keys are listed only if they have waiters.
     pub fn list_locks(&self) -> Vec<LockInfo> {
         self.list().into_iter().map(LockInfo::of).collect()
     }
@@ -78,7 +79,7 @@ impl Locks {
 }
 
 impl AdvisoryLocks {
-    /// Waits for a lock; 40P01 on a deadlock, 55P03 past the timeout.
+    /// Waits for a lock. Fails with 40P01 on a deadlock, and with 55P03 after the timeout.
     pub async fn lock(
         &mut self,
         key: AdvisoryKey,
@@ -107,7 +108,7 @@ impl AdvisoryLocks {
         }
     }
 
-    /// Gives back what was taken once; false if it is not held for the session in this mode.
+    /// Releases a session-level lock once. Returns false if the session does not hold it in this mode.
     pub fn unlock(&mut self, key: AdvisoryKey, shared: bool) -> bool {
         let Some(counts) = self.by_session.get_mut(&key) else { return false };
         let count = counts.of(shared);
@@ -122,29 +123,29 @@ impl AdvisoryLocks {
         true
     }
 
-    /// Whether anything is held for the session.
+    /// Whether the session holds any session-level lock.
     pub fn holds_any(&self) -> bool {
         !self.by_session.is_empty()
     }
 
-    /// Gives back all that is held for the session.
+    /// Releases all session-level locks.
     pub fn unlock_all(&mut self) {
         let keys: Vec<AdvisoryKey> = self.by_session.drain().map(|(key, _)| key).collect();
         keys.into_iter().for_each(|key| self.settle(key));
     }
 
-    /// How many are held to the end of the transaction, for [`AdvisoryLocks::back_to`].
+    /// The number of transaction-level locks, for [`AdvisoryLocks::back_to`].
     pub fn position(&self) -> usize {
         self.by_transaction.len()
     }
 
-    /// Gives back what was taken to the end of the transaction since there were so many; 0: all.
+    /// Releases the transaction-level locks from `position` on. Position 0 releases all of them.
     pub fn back_to(&mut self, position: usize) {
         let later = self.by_transaction.split_off(position.min(self.by_transaction.len()));
         later.into_iter().for_each(|(key, _)| self.settle(key));
     }
 
-    /// Holds a key as strongly as the counts say, and no stronger.
+    /// Releases or downgrades the lock on a key, so that it is no stronger than the counts require.
     fn settle(&mut self, key: AdvisoryKey) {
         let mut counts = self.by_session.get(&key).copied().unwrap_or_default();
         for (_, shared) in self.by_transaction.iter().filter(|(held, _)| *held == key) {
@@ -167,17 +168,17 @@ fn lock_mode(shared: bool) -> Mode {
 /// A lock as pg_locks shows it.
 #[derive(Clone, Copy, Debug)]
 pub struct LockInfo {
-    /// Of what.
+    /// The locked object.
     pub target: LockTarget,
-    /// Whose.
+    /// The session that holds the lock or waits for it.
     pub session: u64,
     /// PostgreSQL's name of the mode.
     pub mode: &'static str,
-    /// Held, and not waited for.
+    /// Whether the lock is held, rather than awaited.
     pub granted: bool,
 }
 
-/// What a listed lock is of.
+/// The object of a listed lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockTarget {
     /// A table, sequence or view.
@@ -186,7 +187,7 @@ pub enum LockTarget {
     Advisory(AdvisoryKey),
     /// A row, or a key of a unique index.
     Row,
-    /// Another object of the catalog, or a name that something is about to get.
+    /// Another catalog object, or a name that an object is about to get.
     Object,
 }
 

@@ -1,8 +1,8 @@
-//! The waits of statements that PostgreSQL runs beside writers, such as CREATE INDEX CONCURRENTLY. They need their tables alone, but only
-//! briefly, so they give way to the writers instead of stopping them.
+//! The lock waits of statements that PostgreSQL runs concurrently with writers, such as CREATE INDEX CONCURRENTLY. They need
+//! exclusive use of their tables, but only briefly, so they give way to the writers instead of blocking them.
 //!
-//! - A request lets later ones pass until the holders that it has found are gone. It then keeps its place for a limited time, and yields
-//!   again if that is not enough.
+//! - A request lets later ones pass until the holders that it has found are gone. It then keeps its place for a limited time, and
+//!   yields again if that is not enough.
 //! - If a statement that needs several tables becomes part of a deadlock, it releases its locks, and no transaction fails.
 
 use super::{LockSet, Mode, Resource, Waiting};
@@ -14,8 +14,8 @@ use tokio::sync::oneshot::{Receiver, error::RecvError};
 pub(super) const FIRST_INSISTENCE: Duration = Duration::from_millis(100);
 
 impl LockSet {
-    /// As [`LockSet::acquire`], for such a statement. It may retreat to `mark`, if that is given. Returns false if it has done so. It then
-    /// holds only the table that it was waiting for, and must begin again.
+    /// As [`LockSet::acquire`], for such a statement. It may retreat to `mark`, if that is given. Returns false if it has done
+    /// so. It then holds only the table that it was waiting for, and must begin again.
     pub(crate) async fn acquire_online(
         &self,
         resources: impl IntoIterator<Item = Resource, IntoIter: Send>,

@@ -1,7 +1,7 @@
 //! Holds the locks of large transactions on rows and keys in a few bytes each.
 //!
-//! A lock that nobody else wants can move from its slot in the lock table into a pack. The next request for that resource moves it
-//! back, so waits and deadlocks never involve packs. A resource is in a slot or in one pack, but never in both.
+//! An uncontended lock can move from its slot in the lock table into a pack. The next request for that resource moves it back, so
+//! waits and deadlocks never involve packs. A resource is in a slot or in one pack, but never in both.
 
 use super::modes::Mode;
 use super::{Owner, Resource};
@@ -50,7 +50,7 @@ impl Pack {
         };
     }
 
-    /// The mode in which it holds a resource.
+    /// The mode in which this pack holds a resource.
     pub(super) fn mode_of(&self, resource: Resource) -> Option<Mode> {
         match resource {
             Resource::Row(row) => {

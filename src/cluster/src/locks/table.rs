@@ -66,8 +66,8 @@ impl Slot {
         self.holders().filter(move |(it, modes)| *it != owner && modes.conflict_with(mode)).map(|(it, _)| it)
     }
 
-    /// The owners that keep a request from being granted, if it has this position in the queue. As in PostgreSQL, a request for a row
-    /// waits only for holders, so that a waiting DELETE does not hold up the checks of foreign keys.
+    /// The owners that keep a request from being granted, if it has this position in the queue. As in PostgreSQL, a request for a
+    /// row waits only for holders, so that a waiting DELETE does not hold up the checks of foreign keys.
     fn blockers(
         &self,
         resource: Resource,
@@ -164,8 +164,8 @@ impl LockTable {
         Attempt::Granted
     }
 
-    /// Moves those of an owner's locks that nobody else wants into its pack with this number, and adds the others to `left`. Returns the
-    /// bytes that the pack has grown by.
+    /// Moves an owner's uncontended locks into its pack with this number, and adds the other locks to `left`. Returns the bytes
+    /// by which the pack has grown.
     pub(super) fn pack(
         &mut self,
         (owner, number): (Owner, usize),
@@ -223,7 +223,8 @@ impl LockTable {
         Ok(receiver)
     }
 
-    /// Lets later requests pass a waiting one until the holders that block it now have all left. Returns false if they may pass already.
+    /// Lets later requests pass a waiting one until the holders that block it now have all left. Returns false if they may pass
+    /// already.
     pub(super) fn give_way(&mut self, owner: Owner, resource: Resource) -> bool {
         let Some(slot) = self.slots.get_mut(&resource) else { return false };
         let found = slot.queue().enumerate().find(|(_, it)| it.owner == owner && !slot.is_yielding(it));
@@ -286,7 +287,7 @@ impl LockTable {
         }
     }
 
-    /// Grants, in order, the requests that nothing blocks. Removes a slot that nobody wants any more.
+    /// Grants the unblocked requests in order. Removes the slot once it has no holders or waiters.
     fn admit(&mut self, resource: Resource) {
         while let Some(slot) = self.slots.get(&resource) {
             let is_free = |(at, it): (usize, &Waiter)| {
@@ -336,8 +337,9 @@ impl LockTable {
         }
     }
 
-    /// [`Self::extend_to`] for the transaction that replaces a version. Nothing needs to be inherited if it is the only one with an
-    /// interest in the row. Versions before `old` are forgotten, so a row that is always in demand needs no more memory over time.
+    /// [`Self::extend_to`] for the transaction that replaces a version. Nothing needs to be inherited if it is the only one with
+    /// an interest in the row. Versions before `old` are forgotten, so a row that is always in demand needs no more memory over
+    /// time.
     pub(super) fn pass_on(&mut self, old: RowRef, new: RowRef) {
         let resource = self.resolve(Resource::Row(old));
         let Some(more) = self.slots.get_mut(&resource).and_then(|slot| slot.more.as_mut()) else { return };
@@ -414,7 +416,8 @@ impl LockTable {
             .with_hint("See server log for query details.")
     }
 
-    /// The locks that are held or waited for. Those of keys and rows, of which there may be millions, only if somebody waits.
+    /// The locks that are held or awaited. Locks on keys and rows, of which there may be millions, are listed only if they have
+    /// waiters.
     pub(super) fn list(&self) -> Vec<ListedLock> {
         let mut list = Vec::new();
         for (resource, slot) in &self.slots {

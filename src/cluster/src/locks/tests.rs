@@ -85,7 +85,7 @@ async fn who_gives_up_waiting_leaves_no_trace() {
     let limit = Some(Duration::from_millis(5));
     let error = second.acquire([B, A], Mode::EXCLUSIVE, limit).await.unwrap_err();
     assert_eq!(error.state(), SqlState::LOCK_NOT_AVAILABLE);
-    // Nobody is left in the queue to wait behind.
+    // The request that timed out has left the queue, so it blocks no later request.
     assert!(!third.acquire([A], Mode::SHARED, None).await.unwrap());
     assert!(second.holds(B, Mode::EXCLUSIVE) && !second.holds(A, Mode::SHARED));
     // A wait that is dropped after it was granted frees the lock with its set.

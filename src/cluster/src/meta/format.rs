@@ -1,8 +1,8 @@
-//! Decides which version of the meta group's formats a value needs. Each value is written in the oldest version that can express it, so that older
-//! nodes read it during a rolling upgrade, and refuse it instead of dropping a field that they do not know.
+//! Decides which version of the meta group's formats a value needs. Each value is written in the oldest version that can express
+//! it. During a rolling upgrade, older nodes can then read it, or refuse it instead of dropping a field that they do not know.
 //!
-//! Every pattern here names all fields and all variants. A new field or variant therefore does not compile until this file says whether older
-//! nodes may ignore it (`field: _`) or need a new [`Version`]. Do not use `..` or a wildcard arm.
+//! Every pattern here names all fields and all variants. A new field or variant therefore does not compile until this file says
+//! whether older nodes may ignore it (`field: _`) or need a new [`Version`]. Do not use `..` or a wildcard arm.
 
 mod routines;
 mod types;
@@ -23,9 +23,9 @@ pub(crate) enum Version {
     First,
     /// Enum types, domains, foreign keys, generated columns, indexes on expressions and over some rows.
     Second,
-    /// Other nodes.
+    /// The member list.
     Third,
-    /// Places with backups.
+    /// Backup destinations.
     Fourth,
     /// `numeric` with a precision above 76, or with a scale that is negative or above the precision.
     Fifth,
@@ -35,11 +35,11 @@ pub(crate) enum Version {
     Seventh,
     /// Functions, procedures and triggers. The retained past.
     Eighth,
-    /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`. Models and
-    /// subscriptions. Exclusion constraints, `btree_gist`, and gist and spgist indexes over ranges and scalars. Multiranges, `money`, MAC
-    /// addresses and geometric types. Aggregates, domains over user-defined types, and disabled foreign keys.
-    /// User-defined collations and operators, and statistics objects. Indexes that call functions of enum types. Arrays of times with
-    /// a precision. Columns of the row type of a relation.
+    /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`.
+    /// Models and subscriptions. Exclusion constraints, `btree_gist`, and gist and spgist indexes over ranges and scalars.
+    /// Multiranges, `money`, MAC addresses and geometric types. Aggregates, domains over user-defined types, and disabled foreign
+    /// keys. User-defined collations and operators, and statistics objects. Indexes that call functions of enum types. Arrays of
+    /// times with a precision. Columns of the row type of a relation.
     Ninth,
 }
 

@@ -1,5 +1,5 @@
-//! The nodes of the cluster, as the log has them: who they are, where they are called, under which number. A number is never given twice, and
-//! a node that was removed stays on the list, so that it is known when it calls again.
+//! The replicated member list: each node's id, address and node number. A number is never reused. A removed node stays on the
+//! list, so that it is recognised if it calls again.
 
 use quiver_base::{NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -10,16 +10,16 @@ use std::collections::BTreeMap;
 pub(crate) struct Member {
     /// The node's replica id in every group, and the node number shown to users. 0 until the log has assigned one.
     pub(crate) replica: ReplicaId,
-    /// `host:port` for other nodes.
+    /// The `host:port` at which other nodes reach it.
     pub(crate) address: String,
     /// The release that it runs.
     pub(crate) release: String,
-    /// It is to leave, or has left.
+    /// Whether the node is leaving the cluster, or has left it.
     #[serde(default)]
     pub(crate) removed: bool,
 }
 
-/// All nodes that ever belonged to the cluster; none as long as a server is alone.
+/// All nodes that have ever belonged to the cluster. The list of a single server is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Members(BTreeMap<NodeId, Member>);
@@ -29,12 +29,12 @@ impl Members {
         self.0.is_empty()
     }
 
-    /// A node, removed or not.
+    /// The entry of a node, even if it has been removed.
     pub(crate) fn get(&self, node: NodeId) -> Option<&Member> {
         self.0.get(&node)
     }
 
-    /// All, removed ones included.
+    /// All members, including removed ones.
     pub(crate) fn all(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         self.0.iter().map(|(node, member)| (*node, member))
     }
@@ -44,7 +44,8 @@ impl Members {
         self.all().filter(|(_, member)| !member.removed)
     }
 
-    /// Adds a node or renews what is known of it; false for one that was removed. A new one without a number gets the next.
+    /// Adds a node or updates its entry. Returns false if the node has been removed. A new node without a number gets the next
+    /// one.
     pub(super) fn put(&mut self, node: NodeId, member: Member) -> bool {
         let next = self.0.values().map(|known| known.replica.0).max().unwrap_or_default() + 1;
         match self.0.get_mut(&node) {
@@ -58,7 +59,7 @@ impl Members {
         true
     }
 
-    /// The node is to leave.
+    /// Marks a node as removed.
     pub(super) fn remove(&mut self, node: NodeId) {
         if let Some(member) = self.0.get_mut(&node) {
             member.removed = true;

@@ -1,35 +1,35 @@
-//! The cuts of one group that a follower remembers, for statements that need not ask the leader.
+//! Caches the read snapshots of one group on a follower, for the statements that need not contact the leader.
 
 use crate::pause::BootTime;
 use quiver_base::Cut;
 use std::time::Duration;
 
-/// A cut, and what this node knew when it asked for it.
+/// A read snapshot, and this node's state at the time of its request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KnownCut {
     pub(crate) cut: Cut,
     pub(crate) asked_at: BootTime,
-    /// The cut stays the newest one for so long after `asked_at`, unless a revocation comes.
+    /// The snapshot stays the newest one for this long after `asked_at`, unless a revocation arrives.
     pub(crate) lease: Duration,
-    /// How many revocations had come before `asked_at`.
+    /// The number of revocations that had arrived before `asked_at`.
     pub(crate) revocations: u64,
     /// See [`crate::data::DataGroup::installs`].
     pub(crate) installs: u64,
 }
 
-/// A cut replaces its predecessor only once this node has applied it. If the leader goes away before that, statements that ask nobody would
-/// otherwise wait for entries that cannot arrive.
+/// The cached snapshots of one group. A snapshot replaces its predecessor only once this node has applied it. Otherwise, if the
+/// leader failed before that, statements that do not contact the leader would wait for entries that cannot arrive.
 #[derive(Debug, Default)]
 pub(super) struct Known {
     applied: Option<KnownCut>,
-    /// The oldest cut that is not applied. A node that always lags would never reach the newest one.
+    /// The oldest snapshot that is not applied yet. A node that always lags would never reach the newest one.
     pending: Option<KnownCut>,
-    /// Strong reads since the last question.
+    /// The number of strong reads since the last request.
     pub(super) strong_reads: u32,
 }
 
 impl Known {
-    /// The newest cut that can be read without waiting.
+    /// The newest snapshot that can be read without waiting.
     pub(super) fn newest(&mut self, is_applied: impl Fn(Cut) -> bool) -> Option<KnownCut> {
         if let Some(pending) = self.pending.take_if(|pending| is_applied(pending.cut)) {
             self.raise(pending);
@@ -37,7 +37,7 @@ impl Known {
         self.applied
     }
 
-    /// Remembers an answer of the leader.
+    /// Caches a snapshot that the leader has sent.
     pub(super) fn learn(&mut self, new: KnownCut, is_applied: impl Fn(Cut) -> bool) {
         self.newest(&is_applied);
         if is_applied(new.cut) {

@@ -1,8 +1,8 @@
-//! Read leases: the leader's promise to a busy follower that a group commits nothing without telling it first. Under a lease, strong reads there
-//! ask no question.
+//! Grants read leases. A lease is the leader's promise to a busy follower that a group commits nothing without notifying it
+//! first. Under a lease, strong reads on the follower send no request to the leader.
 //!
-//! A commit revokes the leases of its group, and waits until each holder has confirmed that or its lease has run out. Only a group whose commits
-//! leave pauses grants any, so a steady stream of writes never waits.
+//! A commit revokes the leases of its group, and waits until each holder has confirmed that or its lease has expired. A group
+//! grants leases only if there are pauses between its commits, so a steady stream of writes never waits.
 
 use crate::pause::{now, pause};
 use futures::FutureExt;
@@ -15,22 +15,24 @@ use std::time::{Duration, Instant};
 
 /// How long a lease lasts, and so the longest wait of a commit for a holder that has died.
 pub(super) const LEASE: Duration = Duration::from_millis(32);
-/// A shorter pause between commits saves fewer questions than a revocation costs.
+/// The shortest pause between commits for which leases are granted. In a shorter one, a lease saves less than its revocation
+/// costs.
 const QUIET_MIN: Duration = Duration::from_millis(2);
-/// A longer pause counts as this long, so that a burst of commits ends the leases within three of them.
+/// A longer pause counts as this long in the average, so that leases stop within three commits of a burst.
 const QUIET_MAX: Duration = Duration::from_millis(16);
 /// A holder that keeps a commit waiting for longer gets no lease for [`BAR_FACTOR`] times that wait.
 const SLOW: Duration = Duration::from_millis(10);
 const BAR_FACTOR: u32 = 100;
 
-/// Ends when a holder has confirmed that its leases are void, and never if it does not.
+/// A future that completes when a holder has confirmed that its leases are void. It never completes if the holder does not
+/// confirm.
 pub(super) type Revocation = BoxFuture<'static, ()>;
 
 /// The leases that this node has granted.
 #[derive(Debug, Default)]
 pub(crate) struct ReadLeases {
     groups: Mutex<BTreeMap<GroupId, Group>>,
-    /// Until when slow nodes get none.
+    /// For each slow node, the time until which it gets no lease.
     barred: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
@@ -38,25 +40,26 @@ pub(crate) struct ReadLeases {
 #[derive(Clone, Debug)]
 struct Lease {
     until: Instant,
-    /// All commits that wait for the holder share one.
+    /// The pending revocation, which all commits that wait for the holder share.
     revocation: Option<Shared<Revocation>>,
 }
 
-/// One group in one term.
+/// The lease state of one group in one term.
 #[derive(Debug)]
 struct Group {
     term: Term,
-    /// When leases of earlier terms have run out. Nobody knows their holders.
+    /// The time by which the leases of earlier terms have expired. This leader does not know their holders.
     inherited_until: Instant,
     leases: BTreeMap<NodeId, Lease>,
     quiet_since: Instant,
     /// A moving average of the pauses between commits.
     usual_quiet: Duration,
-    /// Commits that have begun and not ended.
+    /// The number of commits in progress.
     committing: usize,
-    /// Commits that ended with an unknown outcome, and may still take effect.
+    /// The number of commits that ended with an unknown outcome, and may still take effect.
     unknown: u64,
-    /// How many of those had ended when a commit began that has since been applied. The log is applied in order, so these are settled.
+    /// How many of the `unknown` commits had ended before the start of a commit that has since been applied. The log is applied
+    /// in order, so their outcomes are final.
     settled: u64,
 }
 
@@ -90,12 +93,13 @@ fn in_term(groups: &mut BTreeMap<GroupId, Group>, id: GroupId, term: Term) -> &m
 }
 
 impl ReadLeases {
-    /// Notes that this node leads a group, so that inherited leases run out before its first commit comes.
+    /// Records that this node has become a group's leader, so that inherited leases can expire before its first commit.
     pub(crate) fn begin_term(&self, id: GroupId, term: Term) {
         in_term(&mut self.groups.lock(), id, term);
     }
 
-    /// Promises a node that none of the groups commits anything for the time returned, which may be zero, unless it has confirmed a revocation.
+    /// Grants a lease, and returns its duration, which may be zero. For that time, none of the groups commits anything unless the
+    /// holder has confirmed a revocation.
     pub(super) fn grant(&self, holder: NodeId, led: [(GroupId, Term); 2]) -> Duration {
         let is_barred = self.barred.lock().get(&holder).is_some_and(|until| now() < *until);
         let (mut groups, now) = (self.groups.lock(), now());
@@ -111,7 +115,7 @@ impl ReadLeases {
         LEASE - LEASE / 16
     }
 
-    /// Ends the group's leases. It grants no other while the guard lives.
+    /// Ends the group's leases. The group grants no new ones while the guard lives.
     pub(super) async fn suspend(
         &self,
         id: GroupId,
@@ -151,14 +155,14 @@ impl ReadLeases {
                 leases.into_iter().map(|(holder, until, revoked)| self.wait_for(holder, until, revoked)),
             )
             .await;
-            // The guard has kept new ones from being granted meanwhile.
+            // The guard has prevented new leases in the meantime.
             in_term(&mut self.groups.lock(), id, term).leases.clear();
         }
         pause_until(inherited_until).await;
         guard
     }
 
-    /// Waits until a lease is revoked or has run out.
+    /// Waits until a lease is revoked or has expired.
     async fn wait_for(&self, holder: NodeId, until: Instant, revoked: Shared<Revocation>) {
         let began = now();
         select(revoked, pin!(pause_until(until))).await;
@@ -183,7 +187,7 @@ pub(crate) struct Suspended<'a> {
     leases: &'a ReadLeases,
     id: GroupId,
     term: Term,
-    /// [`Group::unknown`] when it began.
+    /// The value of [`Group::unknown`] when this guard was created.
     unknown: u64,
     outcome: CommitOutcome,
 }
@@ -196,7 +200,8 @@ enum CommitOutcome {
 }
 
 impl Suspended<'_> {
-    /// Awaits a proposal. If its outcome is unknown, or it is abandoned, the group grants no lease until a later one has been applied.
+    /// Awaits a proposal. If its outcome is unknown, or it is abandoned, the group grants no lease until a later proposal has
+    /// been applied.
     pub(crate) async fn during<T>(mut self, proposal: impl Future<Output = Result<T>>) -> Result<T> {
         self.outcome = CommitOutcome::Unknown;
         let ended = proposal.await;
@@ -247,7 +252,7 @@ mod tests {
         panic!("node {node} has no lease to revoke")
     }
 
-    /// As if the term had begun, and the last commit had ended, a second earlier.
+    /// Requests a lease as if the term had begun, and the last commit had ended, a second earlier.
     fn grant_after_a_quiet_second(leases: &ReadLeases, holder: NodeId) -> Duration {
         LED.iter().for_each(|(id, term)| leases.begin_term(*id, *term));
         for group in leases.groups.lock().values_mut() {
@@ -280,7 +285,7 @@ mod tests {
         let leases = ReadLeases::default();
         let began = Instant::now();
         grant_after_a_quiet_second(&leases, NODE);
-        // As if this thread had not been held up since.
+        // Extends the lease, so that a delay of this thread cannot have let it expire.
         let until = Instant::now() + LEASE * 8;
         leases.groups.lock().get_mut(&DATA).unwrap().leases.get_mut(&NODE).unwrap().until = until;
         let abandoned = leases.suspend(DATA, Term(1), is_dead).now_or_never();

@@ -1,4 +1,5 @@
-//! How a follower asks the leader for snapshots: one request at a time for each group, shared by all statements that waited when it was sent.
+//! Requests read snapshots from the leader. A follower sends one request at a time for each group. All statements that were
+//! waiting when a request was sent share its response.
 
 use super::ReadSnapshots;
 use super::known::KnownCut;
@@ -16,10 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::BufReader;
 
-/// A follower whose strong reads come no further apart than this asks for a read lease. An idle one would only hold commits up.
+/// A follower requests a read lease if its strong reads are at most this far apart. An idle holder would only delay commits.
 const BUSY_WITHIN: Duration = Duration::from_millis(10);
 
-/// The requests of this node.
+/// The snapshot requests of this node.
 #[derive(Default)]
 pub(super) struct Requests {
     queues: Mutex<BTreeMap<GroupId, Arc<Queue>>>,
@@ -33,24 +34,25 @@ impl std::fmt::Debug for Requests {
     }
 }
 
-/// The connection to the leader, between two requests.
+/// The idle connection to the leader, which is kept between two requests.
 type Line = Option<(NodeId, BufReader<Stream>)>;
 
 /// A request that several statements wait for.
 type SharedRequest = Shared<BoxFuture<'static, Result<Option<KnownCut>>>>;
 
-/// The requests about one group.
+/// The requests for one group.
 #[derive(Default)]
 struct Queue {
-    /// The request that has not been sent yet. A statement must not join one that has.
+    /// The request that has not been sent yet. A statement must not join a request that has already been sent.
     waiting: Mutex<Option<SharedRequest>>,
-    /// Whoever holds this is asking.
+    /// The connection to the leader. The request in progress holds this lock.
     line: tokio::sync::Mutex<Line>,
     answered_at: Mutex<Option<BootTime>>,
 }
 
 impl ReadSnapshots {
-    /// Asks the leader for a snapshot, together with all who wait for one. `None` if there is no leader to answer.
+    /// Requests a snapshot from the leader, and shares the request with the other waiting statements. Returns `None` if there is
+    /// no leader to answer.
     pub(super) async fn request(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<Option<KnownCut>> {
         let queue = self.requests.queues.lock().entry(group.id).or_default().clone();
         let request = {
@@ -68,13 +70,13 @@ impl ReadSnapshots {
         queue: Arc<Queue>,
     ) -> Result<Option<KnownCut>> {
         let mut line = queue.line.lock().await;
-        // Whoever comes from here on waits for the next request.
+        // A statement that arrives from here on waits for the next request.
         let sent = queue.waiting.lock().take();
         #[cfg(test)]
         if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
             queue.waiting.lock().clone_from(&sent);
         }
-        // This future must not hold a handle to itself, or it would keep the line after its last waiter has gone.
+        // This future must not hold a handle to itself, or it would keep the connection locked after its last waiter has gone.
         drop(sent);
         let (asked_at, installs, revocations) =
             (BootTime::now(), group.installs(), snapshots.revocations.received());
@@ -111,7 +113,7 @@ impl ReadSnapshots {
         let Some(nodes) = &self.replica.nodes else { return Ok(nobody) };
         let mut leaders = nodes.leader.subscribe();
         let Some(leader) = *leaders.borrow_and_update() else { return Ok(nobody) };
-        // The stream is taken out of the line: a request that is abandoned leaves its answer behind on it.
+        // The stream is taken out of `line`, because an abandoned request would leave its response unread on it.
         let kept = line.take().filter(|(node, _)| *node == leader).map(|(_, stream)| stream);
         let asked = async {
             let is_new = kept.is_none();
@@ -124,14 +126,14 @@ impl ReadSnapshots {
             };
             match ask_on(&mut stream, &Question::Cut(group, wants_lease)).await {
                 Ok(answer) => Ok(Some((answer, stream))),
-                // A leader of an earlier release takes the call and hangs up. It can run the statement itself.
+                // A leader of an earlier release accepts the connection and closes it. That leader can run the statement itself.
                 Err(error) if is_new => {
                     Err(Error::new(SqlState::CANNOT_CONNECT_NOW, error.message().to_owned()))
                 }
                 Err(_) => Ok(None),
             }
         };
-        // A leader that is frozen never answers, but is replaced.
+        // A frozen leader never responds, but another node will replace it.
         let answered = tokio::select! {
             biased;
             answered = asked => answered?,
@@ -143,13 +145,13 @@ impl ReadSnapshots {
     }
 }
 
-/// Carries a request to the leader in a simulation, and its answer back.
+/// Carries a request to the leader in a simulation, and its response back.
 #[cfg(test)]
 type SimulatedLine = Box<dyn Fn(GroupId, bool) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 #[cfg(test)]
 impl ReadSnapshots {
-    /// Makes this node send its requests over that line.
+    /// Makes this node send its requests through a simulated connection.
     pub(crate) fn simulate_requests(&self, line: SimulatedLine) {
         assert!(self.requests.simulated.set(line).is_ok(), "a node has one line");
         self.replica.has_simulated_nodes.store(true, std::sync::atomic::Ordering::Relaxed);

@@ -1,7 +1,7 @@
-//! How the leader takes a read lease back, and what its holder does about it.
+//! Sends the leader's revocations of read leases, and handles them on the holder.
 //!
-//! The holder counts revocations, and a lease counts only if none came since it was asked for. That also voids a lease whose answer is still on
-//! its way, on another connection.
+//! The holder counts revocations, and uses a lease only if none has arrived since it requested the lease. That also voids a lease
+//! whose response is still in transit on another connection.
 
 use super::ReadSnapshots;
 use super::read_leases::{LEASE, Revocation, Suspended};
@@ -35,25 +35,26 @@ impl std::fmt::Debug for Revocations {
 }
 
 impl Revocations {
-    /// How many this node has received since it started.
+    /// The number of revocations that this node has received since it started.
     pub(super) fn received(&self) -> u64 {
         self.received.load(Ordering::SeqCst)
     }
 }
 
 impl ReadSnapshots {
-    /// Ends the read leases on a group, which grants no other while the guard lives.
+    /// Ends the read leases on a group. The group grants no new ones while the guard lives.
     pub(crate) async fn suspend_read_leases_of(&self, group: GroupId, term: Term) -> Suspended<'_> {
         self.read_leases.suspend(group, term, |holder| self.revoke(holder)).await
     }
 
-    /// Ends all read leases, before the lead is handed over: an heir of an earlier release does not wait for them.
+    /// Ends all read leases before a leadership transfer, because a successor that runs an earlier release does not wait for them
+    /// to expire.
     pub(crate) async fn suspend_read_leases(&self) -> Suspended<'_> {
         let term = *self.replica.meta.term.borrow();
         self.suspend_read_leases_of(GroupId::META, term).await
     }
 
-    /// Voids all read leases that this node has, or has asked for.
+    /// Voids all read leases that this node holds or has requested.
     pub(crate) fn give_up_read_leases(&self) {
         self.revocations.received.fetch_add(1, Ordering::SeqCst);
     }
@@ -65,7 +66,7 @@ impl ReadSnapshots {
         }
         let Some(nodes) = self.replica.nodes.clone() else { return std::future::pending().boxed() };
         let (threads, lines) = (nodes.threads().clone(), self.revocations.lines.clone());
-        // These threads outlive the session whose commit asks first.
+        // The RPC threads outlive the session whose commit starts the revocation.
         let told =
             threads.spawn(async move { tokio::time::timeout(LEASE, tell(&nodes, &lines, holder)).await });
         let confirmed = async move {
@@ -77,7 +78,7 @@ impl ReadSnapshots {
     }
 }
 
-/// Whether the holder itself has confirmed.
+/// Sends a revocation, and returns whether the holder itself has confirmed it.
 async fn tell(nodes: &Nodes, lines: &Lines, holder: NodeId) -> bool {
     let confirm = async |mut line: BufReader<Stream>| {
         let answer = ask_on(&mut line, &Question::GiveUpReadLeases).await;
@@ -87,7 +88,7 @@ async fn tell(nodes: &Nodes, lines: &Lines, holder: NodeId) -> bool {
         }
         is_confirmed
     };
-    // A connection that was kept may be one to an earlier process.
+    // A cached connection may lead to an earlier process of the holder.
     let kept = lines.lock().remove(&holder);
     if let Some(line) = kept
         && confirm(line).await
@@ -107,7 +108,7 @@ type SimulatedLine = Box<dyn Fn(NodeId) -> Revocation + Send + Sync>;
 
 #[cfg(test)]
 impl ReadSnapshots {
-    /// Makes this node send its revocations over that line.
+    /// Makes this node send its revocations through a simulated connection.
     pub(crate) fn simulate_revocations(&self, line: SimulatedLine) {
         assert!(self.revocations.simulated.set(line).is_ok(), "a node has one line");
     }

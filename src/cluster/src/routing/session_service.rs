@@ -1,4 +1,5 @@
-//! Requests about sessions, from one replica to all others: what they run, and that one is to stop. Their text means nothing to this crate.
+//! Sends requests about sessions from one replica to all others, to list their activity or to stop a session. This crate does not
+//! interpret the text of the requests.
 
 use super::SessionRouter;
 use crate::nodes::ask::{Answer, Question, ask};
@@ -12,17 +13,17 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Answers other replicas' requests about this node's sessions.
 pub trait SessionService: Send + Sync + fmt::Debug {
-    /// The answer, of less than a megabyte.
+    /// Returns the response to a request. It must be smaller than a megabyte.
     fn answer(&self, request: &str) -> String;
 }
 
 impl SessionRouter {
-    /// Has `service` answer from now on. The first one counts.
+    /// Installs the service that answers requests. Only the first call has an effect.
     pub fn set_session_service(&self, service: Arc<dyn SessionService>) {
         let _ = self.session_service.set(service);
     }
 
-    /// Returns the answers of those other replicas that have reported lately and answer in time.
+    /// Sends a request to the other replicas that have reported recently, and returns the responses that arrive in time.
     pub async fn ask_about_sessions(&self, request: &str) -> Vec<String> {
         let Some(nodes) = &self.replica.nodes else { return Vec::new() };
         let (members, question) = (self.replica.meta.view().members, &Question::Sessions(request.to_owned()));

@@ -1,4 +1,5 @@
-//! What a transaction has written and not yet sent to the log, by shard, in an order that savepoints can cut. Knows no locks.
+//! Buffers the writes that a transaction has not yet sent to the log. They are kept by shard and in order, so that a rollback to
+//! a savepoint can undo the later ones. The buffer does not deal with locks.
 
 use crate::data::is_temporary;
 use arrow::array::BooleanArray;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 pub(crate) struct Buffer {
     written: Arc<Written>,
     ops: Vec<Op>,
-    /// Row versions that ended and that the log has not been told of.
+    /// The deleted row versions whose deletes are not in the log yet.
     pending_deletes: BTreeMap<ShardId, Vec<RowId>>,
     bytes: usize,
     /// The part of `bytes` that belongs to temporary tables.
@@ -24,29 +25,31 @@ pub(crate) struct Buffer {
     pub(super) added_bytes: usize,
 }
 
-/// What the transaction's own reads see of it. A reader keeps one, so cloning it must stay cheap however many statements
-/// there have been: small batches are merged.
+/// The part of the buffer that the transaction's own reads see. A reader keeps a copy, so small batches are merged to keep
+/// cloning cheap however many statements have run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Written {
     shards: BTreeMap<ShardId, ShardBuffer>,
 }
 
-/// One shard's part.
+/// The buffered writes to one shard.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardBuffer {
-    /// Rows, each batch with ids above those of the batches before.
+    /// The inserted rows. The row ids ascend from one batch to the next.
     pub(crate) inserts: Vec<Arc<OwnRows>>,
-    /// All row versions that this transaction ended, staged ones included.
+    /// All row versions that this transaction has deleted, including those whose deletes are staged.
     pub(crate) deletes: Arc<RowIdSet>,
-    /// First id and one past the last of runs of rows that it inserted, staged ones included; ascending.
+    /// The ascending ranges of the row ids that this transaction has inserted, including staged rows. Each range excludes its
+    /// end.
     own_rows: Vec<(u64, u64)>,
-    /// The first of `inserts` lie in mapped files. For each of these, this has the bytes of memory that it saves.
+    /// One entry for each of the leading batches of `inserts` that are in mapped files: the bytes of memory that the mapping
+    /// saves.
     mapped: Vec<usize>,
 }
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// Rows of the shard from an id on.
+    /// An insert of rows into a shard, starting at the row id `first`.
     Insert {
         shard: ShardId,
         first: RowId,
@@ -60,7 +63,7 @@ enum Op {
 
 /// Batches are merged up to this many rows.
 const MERGED_ROWS_MAX: usize = 8_192;
-/// And up to about this many bytes.
+/// Batches are merged up to about this many bytes.
 const MERGED_BYTES_MAX: usize = 1 << 20;
 
 impl Written {
@@ -102,7 +105,7 @@ impl ShardBuffer {
         }
     }
 
-    /// Takes back all rows from an id on.
+    /// Removes all rows from the id `from` on.
     fn cut(&mut self, from: RowId) {
         while let Some(last) = self.inserts.last() {
             let keep = last.row_ids.partition_point(|row| *row < from);
@@ -126,7 +129,8 @@ impl ShardBuffer {
         }
     }
 
-    /// What is to be made durable. Rows that came and went within the transaction are left out, except from the first `whole` batches.
+    /// The write that must be made durable. Rows that the transaction has both inserted and deleted are left out, except from the
+    /// first `whole` batches.
     fn to_write(&self, pending_deletes: &[RowId], whole: usize) -> Result<ShardWrite> {
         let (whole, others) = self.inserts.split_at(whole);
         let mut write = ShardWrite::default();
@@ -143,7 +147,7 @@ impl ShardBuffer {
     }
 }
 
-/// Two neighbours as one, if the older is not the larger: then each row is copied a few times only.
+/// Merges two adjacent batches, unless the older one is larger. This rule ensures that each row is copied only a few times.
 fn merged(older: &RowBatch, newer: &RowBatch) -> Option<RowBatch> {
     let rows = older.row_ids.len() + newer.row_ids.len();
     let fits = older.row_ids.len() <= newer.row_ids.len() && rows <= MERGED_ROWS_MAX;
@@ -153,13 +157,13 @@ fn merged(older: &RowBatch, newer: &RowBatch) -> Option<RowBatch> {
     if batch_bytes(&older.batch) + batch_bytes(&newer.batch) > MERGED_BYTES_MAX {
         return None;
     }
-    // A merge that fails leaves two batches, which are as good.
+    // If the merge fails, the two batches stay separate, which is still correct.
     let batch = concat_batches(older.batch.schema_ref(), [&older.batch, &newer.batch]).ok()?;
     let row_ids = older.row_ids.iter().chain(&newer.row_ids).copied().collect();
     Some(RowBatch { batch, row_ids })
 }
 
-/// The rows of a batch that are not in `gone`; `None` if that is none.
+/// The rows of a batch that are not in `gone`, or `None` if there are no such rows.
 fn without(batch: &Arc<RowBatch>, gone: &RowIdSet) -> Result<Option<Arc<RowBatch>>> {
     let keep: Vec<bool> = match gone.is_empty() {
         true => return Ok(Some(batch.clone())),
@@ -185,7 +189,7 @@ pub(super) fn rows_after(rows: &RowBatch, last: RowId) -> Option<RowBatch> {
 }
 
 impl Buffer {
-    /// As it is now, for a reader.
+    /// The current writes, for a reader.
     pub(crate) fn written(&self) -> &Arc<Written> {
         &self.written
     }
@@ -203,7 +207,7 @@ impl Buffer {
         Arc::make_mut(&mut self.written).shards.entry(shard).or_default()
     }
 
-    /// About how much the log has to be told.
+    /// The approximate size of the writes that still have to go to the log.
     pub(crate) fn pending_bytes(&self) -> usize {
         let deletes: usize = self
             .pending_deletes
@@ -224,8 +228,8 @@ impl Buffer {
         self.bytes.saturating_sub(self.written.shards.values().flat_map(|part| &part.mapped).sum())
     }
 
-    /// Replaces the rows in memory of some shards with the copies that `map` makes, if they have more than `threshold` bytes. Each row
-    /// goes on taking `row_bytes` of memory.
+    /// Replaces the in-memory rows of some shards with the copies that `map` makes, if they exceed `threshold` bytes. Each row
+    /// still takes `row_bytes` of memory afterwards.
     pub(crate) fn map_rows(
         &mut self,
         is_wanted: impl Fn(ShardId) -> bool,
@@ -266,7 +270,7 @@ impl Buffer {
         parts.flat_map(|(_, part)| &part.inserts).map(|rows| rows.row_ids.len()).sum()
     }
 
-    /// Whether rows of permanent tables have ended without the log having been told.
+    /// Whether there are deletes in permanent tables that are not in the log yet.
     pub(crate) fn has_pending_deletes(&self) -> bool {
         self.pending_deletes.iter().any(|(shard, rows)| !is_temporary(*shard) && !rows.is_empty())
     }
@@ -276,7 +280,7 @@ impl Buffer {
         self.unflushed_shards().next().is_none()
     }
 
-    /// The shards for which something is buffered. One may appear twice.
+    /// The shards that have buffered writes. A shard may appear twice.
     pub(crate) fn unflushed_shards(&self) -> impl Iterator<Item = ShardId> {
         let inserted =
             self.written.shards.iter().filter(|(_, part)| !part.inserts.is_empty()).map(|(shard, _)| *shard);
@@ -284,12 +288,12 @@ impl Buffer {
             .chain(self.pending_deletes.iter().filter(|(_, rows)| !rows.is_empty()).map(|(shard, _)| *shard))
     }
 
-    /// A point to come back to; also the order of writes.
+    /// The current position in the sequence of writes, to which a rollback can return.
     pub(crate) fn position(&self) -> usize {
         self.ops.len()
     }
 
-    /// The first row id of each insert into a shard that is still buffered, with the position before it; ascending.
+    /// For each insert into a shard that is still buffered, its first row id and the position before it, in ascending order.
     pub(crate) fn insert_positions(&self, shard: ShardId) -> Vec<(RowId, usize)> {
         let position = |(position, op): (usize, &Op)| match op {
             Op::Insert { shard: at, first, .. } if *at == shard => Some((*first, position)),
@@ -308,7 +312,7 @@ impl Buffer {
         self.ops.push(Op::Insert { shard, first, bytes });
     }
 
-    /// Ends rows; returns how many had not been ended before.
+    /// Deletes rows, and returns how many of them had not been deleted before.
     pub(crate) fn delete(&mut self, shard: ShardId, rows: impl IntoIterator<Item = RowId>) -> usize {
         let pending = self.pending_deletes.entry(shard).or_default();
         let before = pending.len();
@@ -322,13 +326,13 @@ impl Buffer {
         count
     }
 
-    /// The memory of the sets of ended rows and of the deletes that the log has not been told of.
+    /// The memory of the sets of deleted rows, and of the deletes that are not in the log yet.
     pub(crate) fn delete_bytes(&self) -> usize {
         let pending: usize = self.pending_deletes.values().map(|rows| size_of_val(&rows[..])).sum();
         pending + self.written.shards.values().map(|part| part.deletes.memory_bytes()).sum::<usize>()
     }
 
-    /// Whether this transaction ended the row.
+    /// Whether this transaction has deleted the row.
     pub(crate) fn is_deleted(&self, shard: ShardId, row: RowId) -> bool {
         self.shard(shard).is_some_and(|part| part.deletes.contains(&row))
     }
@@ -354,7 +358,7 @@ impl Buffer {
         }
     }
 
-    /// What the log has to be told, by shard.
+    /// The writes that have to go to the log, by shard.
     pub(crate) fn to_writes(&self) -> Result<Vec<(ShardId, ShardWrite)>> {
         self.writes_to(|shard| !is_temporary(shard))
     }
@@ -376,8 +380,8 @@ impl Buffer {
         Ok(writes)
     }
 
-    /// Forgets a shard's inserts up to the one that ended with the row `last`, because they are staged. Those of their rows that have
-    /// ended become deletes of staged rows. Savepoints from before are void.
+    /// Forgets a shard's inserts up to the one whose last row is `last`, because they are staged. Deletes of these rows become
+    /// deletes of staged rows. Earlier savepoints become invalid.
     pub(crate) fn set_staged(&mut self, shard: ShardId, last: RowId) {
         let part = self.shard_mut(shard);
         let before = part.inserts.len();
@@ -393,7 +397,8 @@ impl Buffer {
         });
     }
 
-    /// The log has been told everything but the writes to temporary tables, which stay. Savepoints from before are void.
+    /// Records that all writes are in the log, except those to temporary tables, which stay buffered. Earlier savepoints become
+    /// invalid.
     pub(crate) fn set_flushed(&mut self) {
         for (_, part) in
             Arc::make_mut(&mut self.written).shards.iter_mut().filter(|(shard, _)| !is_temporary(**shard))
@@ -407,7 +412,8 @@ impl Buffer {
     }
 }
 
-/// Rows in runs of at most so many bytes, which these have, or of one row that has more: a few may be far longer than the others.
+/// Splits rows into runs of at most `bytes_max`, and returns each run with its size. A larger row forms a run of its own. Runs
+/// are measured because a few rows may be far longer than the others.
 fn runs(batch: &RecordBatch, rows: Range<usize>, bytes_max: usize) -> Vec<(Range<usize>, usize)> {
     if rows.is_empty() {
         return Vec::new();
@@ -427,7 +433,7 @@ pub(super) fn has_row_over(batch: &RecordBatch, bytes_max: usize) -> bool {
     runs(batch, 0..batch.num_rows(), bytes_max).iter().any(|(_, bytes)| *bytes > bytes_max)
 }
 
-/// Cuts a write into pieces of about `bytes_max`, so that each fits an entry.
+/// Splits a write into pieces of about `bytes_max`, so that each fits into a log entry.
 pub(crate) fn split_write(write: ShardWrite, bytes_max: usize) -> Vec<ShardWrite> {
     let mut pieces = Vec::new();
     let mut piece = ShardWrite::default();

@@ -1,8 +1,8 @@
 //! Stages rows whose vectors their gateway has [withheld](crate::bypass).
 //!
-//! The call that buffers placeholders also stages them before it returns, so no reader and no commit ever sees one. The last row of each
-//! shard goes through the log, which creates the shard, registers the transaction and tells every replica the highest row id. The gateway
-//! uploads the other rows. If it cannot, the leader fetches their vectors and logs them too.
+//! The call that buffers placeholders also stages them before it returns, so no reader and no commit ever sees one. The last row
+//! of each shard goes through the log, which creates the shard, registers the transaction and tells every replica the highest row
+//! id. The gateway uploads the other rows. If it cannot, the leader fetches their vectors and logs them too.
 
 use super::Txn;
 use super::buffer::{has_row_over, split_write};
@@ -51,7 +51,7 @@ impl Txn {
         self.parcel.as_ref()
     }
 
-    /// Whether rows can be staged at once, and nothing in the transaction keeps copies of them.
+    /// Whether rows can be staged immediately, and nothing in the transaction keeps copies of them.
     fn can_bypass(&self) -> bool {
         self.savepoints.is_empty()
             && self.duplicates.is_empty()
@@ -59,7 +59,8 @@ impl Txn {
             && self.import == Import::Off
     }
 
-    /// The positions of the live columns of a table in which the transaction accepts placeholders now, because it never reads them.
+    /// The positions of the live columns of a table in which the transaction accepts placeholders now, because it never reads
+    /// them.
     pub fn bypassed_columns(&self, table: &Table) -> Vec<usize> {
         let Ok(expiry) = self.cluster.layouts.expiry(table, self.clock_us) else { return Vec::new() };
         if !self.can_bypass()
@@ -86,7 +87,8 @@ impl Txn {
         live.enumerate().filter(|(_, column)| is_bypassed(column)).map(|(at, _)| at).collect()
     }
 
-    /// The rows with their vectors, if a function that the statement has called has made the bypass impossible since it began.
+    /// Returns the rows with their vectors filled in, if a function that the statement called has made the bypass impossible
+    /// since the statement began.
     pub(super) async fn filled_unless_bypassed(&self, rows: &RecordBatch) -> Result<Option<RecordBatch>> {
         match &self.parcel {
             Some(parcel) if !self.can_bypass() => Box::pin(parcel.filled(rows)).await.map(Some),

@@ -1,5 +1,6 @@
-//! Gives new tables the rows of others by cloning their shards. The clones exist at once, but nobody else finds them before the transaction
-//! commits their tables. If it does not, they are dropped like any shard without a table. See docs/internals/clones.md.
+//! Gives new tables the rows of other tables by cloning their shards. The clones exist immediately, but other transactions cannot
+//! find them before this one commits their tables. If it does not commit, they are dropped like any shard without a table. See
+//! docs/internals/clones.md.
 
 use super::buffer::split_write;
 use super::commit::ENTRY_BYTES;
@@ -20,11 +21,11 @@ const SHARDS_PER_ENTRY: usize = 128;
 const PG_DATABASE: u32 = 1262;
 
 impl Txn {
-    /// Creates a database with the properties of `empty` and the contents of this transaction's database. As in PostgreSQL, the objects keep
-    /// their oids. An error may mean that the statement has to start again: ask [`Txn::restart_if_catalog_changed`].
+    /// Creates a database with the properties of `empty` and the contents of this transaction's database. As in PostgreSQL, the
+    /// objects keep their oids. An error may mean that the statement has to start again: ask [`Txn::restart_if_catalog_changed`].
     pub async fn clone_database(&mut self, empty: &Database) -> Result<()> {
         let source = self.database();
-        // It stays in the source's group, whose log orders the clone among the source's commits and merges.
+        // The clone stays in the source's group, whose log orders it among the source's commits and merges.
         let mut clone = Database { id: empty.id, ..empty.with_contents_of(&source) };
         clone.acls.remove(&Securable::Database);
         clone.comments.remove(&(PG_DATABASE, source.id.0, 0));
@@ -42,7 +43,8 @@ impl Txn {
         self.clone_rows(empty.id, &tables, None).await
     }
 
-    /// A copy of a sequence that continues with the value which the sequence would give next. The catalog has only an upper bound.
+    /// A copy of a sequence that continues with the value which the sequence would give next. The catalog has only an upper
+    /// bound.
     pub async fn at_current_position(&self, sequence: &Sequence) -> Sequence {
         let mut copy = sequence.clone();
         // A sequence that has just been dropped has only that bound.
@@ -54,8 +56,8 @@ impl Txn {
         copy
     }
 
-    /// Gives the second table of each pair, which is new in `database`, the rows of the first, as `past` or else the current statement
-    /// sees them. Both tables have the same columns, and equivalent indexes and shards in the same order.
+    /// Gives the second table of each pair, which is new in `database`, the rows of the first, as `past` or else the current
+    /// statement sees them. Both tables have the same columns, and equivalent indexes and shards in the same order.
     pub async fn clone_rows(
         &mut self,
         database: DatabaseId,
@@ -79,7 +81,7 @@ impl Txn {
                 self.cloned_indexes.extend(clone.indexes.iter().map(|index| (id, index.id)));
             }
         }
-        // Applying the entry cannot refuse the memory.
+        // The memory is checked now, because applying the entry cannot fail.
         self.cluster.scheduler.admit_write(&self.cluster).await?;
         drop(self.cluster.memory().try_reserve("the unflushed rows of a clone", in_memory)?);
         for some in blobs.chunks(SHARDS_PER_ENTRY) {
@@ -130,7 +132,8 @@ impl Txn {
         (indexes, columns)
     }
 
-    /// Deletes the rows of a clone that came after its timestamp, and that flushes or merges had put into one segment with earlier rows.
+    /// Deletes the rows of a clone that were committed after its timestamp, but that flushes or merges had put into one segment
+    /// with earlier rows.
     async fn delete_later_rows(&mut self, source: ShardId, clone: ShardId, as_of: Timestamp) -> Result<()> {
         let shard = self.group.shard(clone);
         if self.group.has_dropped(source)
@@ -167,7 +170,8 @@ impl Txn {
         self.cluster.log.propose_data(&self.group, &command, stamp).await?.into_result()
     }
 
-    /// The source is not locked, so its segments may have been written for later columns than the clone has.
+    /// Checks the clone's columns against those of its segments. The source is not locked, so its segments may have been written
+    /// for a later version of its columns than the clone has.
     async fn reconcile_columns(&mut self, database: DatabaseId, source: &Table, clone: &Table) -> Result<()> {
         let newest = self.cluster.catalog();
         if let Some((of, table)) = source.shards.first().and_then(|shard| newest.keeper_of(*shard)) {

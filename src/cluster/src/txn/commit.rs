@@ -1,4 +1,5 @@
-//! The end of a transaction: one entry if it changed rows or the catalog, three if both; and rows sent ahead of it.
+//! Commits a transaction, and stages its rows ahead of the commit. A commit takes one log entry if the transaction changed either
+//! rows or the catalog, and uses two-phase commit if it changed both.
 
 use super::Txn;
 use super::buffer::split_write;
@@ -19,20 +20,20 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::runtime::Handle;
 
-/// The largest entry that is made on purpose; a single row may be larger.
+/// The size at which writes are split into several log entries. An entry with a single row may be larger.
 pub(super) const ENTRY_BYTES: usize = 8 << 20;
 
-/// Locks that are freed as soon as the commit is applied, at most.
+/// The most locks that are released as part of applying the commit. A transaction with more locks releases them itself.
 const LOCKS_PASSED_ON: u64 = 1_000;
 
 impl Txn {
-    /// Makes everything durable and visible at once, or nothing.
+    /// Makes all changes durable and visible atomically.
     pub async fn commit(mut self) -> Result<()> {
         if !self.has_writes() {
             return Ok(());
         }
         let cluster = self.cluster.clone();
-        // Locks must be held until the outcome is known, even if nobody waits for it any more.
+        // Locks must be held until the outcome is known, even if the caller stops waiting for it.
         let work = async move {
             match AssertUnwindSafe(self.commit_all()).catch_unwind().await {
                 Ok(committed) => committed,
@@ -40,12 +41,13 @@ impl Txn {
             }
         };
         let mut work = Some(Box::pin(work));
-        // The work begins with the first poll, so a commit that is refused at once leaves no trace.
+        // The work begins with the first poll, so a commit that is refused immediately leaves no trace.
         let commit = async { ToItsEnd { work: work.take(), runtime: Handle::current() }.await };
         cluster.bucket.unless_stalled(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, commit).await
     }
 
-    /// After a panic: a transaction of rows and DDL is brought to its end, as the meta group knows which it is. Of others nobody does.
+    /// Resolves the commit after a panic. A transaction with both rows and DDL can be finished, because the meta group knows its
+    /// outcome. The outcome of any other transaction is unknown.
     async fn settle(&mut self) -> Result<()> {
         if let Some(txn) = self.staged.filter(|_| !self.edits.is_empty()) {
             let outcome = self.cluster.recovery.resolve_prepared(&self.group, txn).await?;
@@ -122,7 +124,7 @@ impl Txn {
             ..Command::new(Kind::Commit, self.staged.unwrap_or_default())
         };
         let stamp = Stamp::checked_in(term).with_fresh_ts();
-        // Many are freed by who took them: others commit on the thread that applies this.
+        // A transaction with many locks releases them itself, so as not to delay the other commits that the Raft thread applies.
         let locks = (self.locks.set.gained() <= LOCKS_PASSED_ON).then(|| self.locks.set.close());
         let outcome = self.cluster.log.propose_last(&self.group, &command, stamp, locks).await?;
         outcome.into_result()?;
@@ -135,7 +137,7 @@ impl Txn {
         self.propose_edits(TxnId(0), request, false).await?.into_result()
     }
 
-    /// Rows are prepared, the catalog's entry decides, then the rows are committed. See docs/internals/transactions.md.
+    /// Prepares the rows, logs the catalog change as the decision, and then commits the rows. See docs/internals/transactions.md.
     async fn commit_both(&mut self) -> Result<()> {
         let txn = self.name_in_log().await?;
         let term = self.pin_term()?;
@@ -149,7 +151,8 @@ impl Txn {
             Ok(outcome) => {
                 cluster.recovery.finish_prepared(&self.group, txn, outcome).await.map(|()| outcome)
             }
-            // Whether the edit was refused or its fate is unknown: who asks for the decision gets it, and makes it final.
+            // The change was refused, or its outcome is unknown. In both cases, resolving the transaction finds the decision and
+            // makes it final.
             Err(_) => cluster.recovery.resolve_prepared(&self.group, txn).await,
         };
         self.end_staged();
@@ -188,8 +191,8 @@ impl Txn {
         self.check_mapped_rows().and(encoded)
     }
 
-    /// Sends buffered rows ahead if they are many, unless a savepoint may want to take some of them back. Storage finds
-    /// one row for a key, so rows also stay while a deferrable key has duplicates.
+    /// Stages the buffered rows if they are large, unless a rollback to a savepoint may have to undo some of them. Storage finds
+    /// only one row for a key, so rows also stay buffered while a deferrable key has duplicates.
     pub(super) async fn stage_if_large(&mut self) -> Result<()> {
         let can_be_staged = self.savepoints.is_empty() && self.duplicates.is_empty();
         if self.has_placeholders
@@ -201,7 +204,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Registers the transaction as one that stages rows. Returns its name and its term.
+    /// Registers the transaction as one that stages rows. Returns its id in the log and its term.
     pub(super) async fn begin_staging(&mut self) -> Result<(TxnId, Term)> {
         self.stagings += 1;
         let term = self.pin_term()?;
@@ -271,7 +274,7 @@ impl Txn {
             let bytes = bytes?;
             let limit = cluster.replica.config.row_bytes_max;
             if bytes.len() > limit {
-                // Only a row that is longer than an entry should be stands alone in one.
+                // An entry exceeds the usual size only if it holds a single long row.
                 let message = format!("a row of {} bytes exceeds the maximum of {limit}", bytes.len());
                 return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
             }
@@ -280,7 +283,7 @@ impl Txn {
         }
     }
 
-    /// The transaction's name in the log: a timestamp, so that it is never used twice.
+    /// The transaction's id in the log, which the first call assigns. It is a timestamp, so it is never reused.
     pub(super) async fn name_in_log(&mut self) -> Result<TxnId> {
         if let Some(txn) = self.staged {
             return Ok(txn);
@@ -291,7 +294,7 @@ impl Txn {
         Ok(txn)
     }
 
-    /// Nothing is left in the log to abort.
+    /// Unregisters the transaction once the log holds nothing of it that would have to be aborted.
     fn end_staged(&mut self) {
         if let Some(txn) = self.staged.take() {
             self.cluster.recovery.unregister(txn);
@@ -299,7 +302,8 @@ impl Txn {
     }
 }
 
-/// Work that is done where it is waited for, without a change of threads, and in the background once nobody waits.
+/// A future that always runs to its end. It runs inline in the task that awaits it, and continues in the background if that task
+/// drops it.
 struct ToItsEnd<F: Future<Output: Send> + Send + 'static> {
     work: Option<Pin<Box<F>>>,
     runtime: Handle,

@@ -1,5 +1,5 @@
-//! Deferrable unique keys. A row whose key is taken goes in nevertheless, and the key is counted again later. The transaction keeps the
-//! lock on that key, so no other transaction adds a row with it meanwhile.
+//! Checks deferrable unique keys. A row with a duplicate key is inserted anyway, and the rows with that key are counted again
+//! later. The transaction keeps the lock on the key, so no other transaction adds a row with it meanwhile.
 
 use super::Txn;
 use crate::keys::{KeyValues, as_shown, duplicate_key};
@@ -11,7 +11,7 @@ use quiver_catalog::{CatalogEdit, Deferral, Table};
 #[derive(Debug, Default)]
 pub(super) struct Duplicates {
     open: Vec<Duplicate>,
-    /// Those that have passed their check under a savepoint, which may undo the correction.
+    /// The duplicates that have passed their check under a savepoint. A rollback may undo the change that corrected them.
     passed: Vec<Duplicate>,
 }
 
@@ -28,7 +28,7 @@ impl Duplicates {
         self.open.is_empty()
     }
 
-    /// Has all keys checked again after a rollback to a savepoint.
+    /// Schedules all keys to be checked again, after a rollback to a savepoint.
     pub(super) fn reopen(&mut self) {
         self.open.append(&mut self.passed);
     }

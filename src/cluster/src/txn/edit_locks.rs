@@ -1,5 +1,6 @@
-//! What a change of the catalog locks. For itself: the objects that it changes, and names that something is about to get, so that two never get
-//! one. With others: what the changed objects refer to from now on, so that nobody drops it meanwhile.
+//! Determines the locks that a catalog change needs. It locks the changed objects exclusively, and also any new names, so that
+//! two objects never get the same name. It takes shared locks on the objects to which the changed ones newly refer, so that no
+//! other transaction drops them meanwhile.
 
 use crate::locks::{Mode, Resource};
 use quiver_base::TableLock;
@@ -12,11 +13,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Classes of what comments are on: the oids of PostgreSQL's catalogs.
+/// The class of a commented object is the oid of its catalog in PostgreSQL.
 const PG_CLASS: u32 = 1259;
 const PG_NAMESPACE: u32 = 2615;
 
-/// Locks in one order for everybody.
+/// The locks of a change, sorted so that all transactions take them in the same order.
 #[derive(Debug, Default)]
 pub(super) struct EditLocks {
     pub(super) exclusive: BTreeSet<Resource>,
@@ -25,7 +26,7 @@ pub(super) struct EditLocks {
     pub(super) needs_temporary_object: bool,
 }
 
-/// What an object has for itself, and what it cannot do without.
+/// The names that an object occupies, and the objects on which it depends.
 #[derive(Debug, Default)]
 struct Claims {
     names: BTreeSet<Resource>,
@@ -71,7 +72,7 @@ impl EditLocks {
                 CatalogEdit::PutTable(database, table) if table.may_use_text_search() => {
                     needs.insert(CatalogObject::TextSearch(*database));
                 }
-                // It was bound to the columns that they have.
+                // The view was bound to the current columns of the relations that it reads.
                 CatalogEdit::PutView(database, view) => {
                     needs.extend(view.reads.iter().map(|read| CatalogObject::Relation(*database, *read)));
                 }
@@ -85,7 +86,8 @@ impl EditLocks {
         locks.needs_temporary_object = needed.any(|(id, object)| {
             after.databases.get(&id).is_some_and(|it| it.has_temporary_schema() && it.is_temporary(object))
         });
-        // Nobody knows yet what the edits make, and predefined roles cannot go.
+        // Objects that the edits create need no lock, because other transactions cannot see them yet. Predefined roles cannot be
+        // dropped.
         locks.shared = needs.into_iter().filter(|object| before.has(*object)).map(existence).collect();
         // A GRANT in a database with open access starts from the grants to PUBLIC, which ALTER DATABASE may be about to remove.
         for edit in edits {
@@ -99,8 +101,8 @@ impl EditLocks {
     }
 }
 
-/// The mode of one of the [exclusive](EditLocks::exclusive) locks. A new index, trigger or foreign key keeps out writers of a table, but
-/// not those that only lock its rows.
+/// The mode of one of the [exclusive](EditLocks::exclusive) locks. A new index, trigger or foreign key blocks the writers of a
+/// table, but not the transactions that only lock its rows.
 pub(super) fn exclusive_mode(resource: Resource, before: &Catalog, after: &Catalog) -> Mode {
     let Resource::Table(database, id) = resource else { return Mode::EXCLUSIVE };
     let [before, after] = [before, after].map(|catalog| {
@@ -122,7 +124,7 @@ fn itself(object: CatalogObject) -> Resource {
     }
 }
 
-/// The routines or operators that have the schema and the name of one.
+/// The routines or operators that have the same schema and name as `object`.
 pub(super) fn overloads(catalog: &Catalog, object: CatalogObject) -> Vec<CatalogObject> {
     if let CatalogObject::SchemaObject(database, oid) = object
         && let Some(all) = catalog.databases.get(&database).map(|it| &it.objects)
@@ -143,8 +145,8 @@ fn loses_members(before: &Catalog, after: &Catalog, object: CatalogObject) -> bo
     versions.is_some_and(|(before, after)| after.has_other_members(oid, before))
 }
 
-/// Whoever refers to a relation counts on its columns and bounds, too. Likewise, the names and definitions of text search objects and
-/// models count.
+/// The lock that keeps an object from being dropped. A reference to a relation also depends on its columns and bounds, and a
+/// reference to a text search object or a model on its name and definition, so these objects are locked as a whole.
 pub(super) fn existence(object: CatalogObject) -> Resource {
     match object {
         CatalogObject::TextSearch(_) | CatalogObject::External(..) => itself(object),
@@ -153,7 +155,8 @@ pub(super) fn existence(object: CatalogObject) -> Resource {
     }
 }
 
-/// What the name of an object means to a definition. A reference by id needs only the object's existence, and does not delay a rename.
+/// The lock that keeps an object's name from changing its meaning in a definition. A reference by id needs only the object's
+/// existence, and does not delay a rename.
 pub(super) fn meaning(object: CatalogObject) -> Resource {
     shared_name("meaning", &format!("{object:?}"))
 }
@@ -167,7 +170,7 @@ fn local_name(database: DatabaseId, schema: u32, name: &str) -> Resource {
     Resource::Name(schema, xxh3_64(&bytes))
 }
 
-/// What a comment is on.
+/// The object to which a comment is attached.
 fn commented(catalog: &Catalog, database: DatabaseId, class: u32, oid: u32) -> Option<CatalogObject> {
     match class {
         PG_CLASS => {

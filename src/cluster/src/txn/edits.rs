@@ -1,6 +1,7 @@
-//! Changes of the catalog inside a transaction. A statement reads the catalog, then locks what it changes; if the catalog has become another
-//! one before it had all locks, it is bound anew, with the locks that it has by then. So nothing that others did meanwhile is undone.
-//! Each change goes to the log with the versions of the objects that it was made from, and the meta group refuses it if they are others.
+//! Changes the catalog inside a transaction. A statement reads the catalog and then locks the objects that it changes. If the
+//! catalog changed before the statement had all its locks, the statement is bound again and keeps the locks that it has, so it
+//! never undoes a concurrent change. Each change is logged with the versions of the objects on which it is based, and the meta
+//! group refuses it if these versions are no longer current.
 
 use super::Txn;
 use super::edit_locks::{EditLocks, exclusive_mode, existence, meaning, overloads};
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A statement that keeps running into deadlocks reports the next one.
+/// How often a statement may retreat from a deadlock. After that, it reports the next one.
 const RETREATS_MAX: u32 = 100;
 
 /// A statement that gives way to writers while it waits for its tables.
@@ -24,20 +25,20 @@ pub(super) struct OnlineStatement {
 }
 
 impl Txn {
-    /// Lets other transactions pass while the current statement waits for a table. This is for the statements that do not block writers
-    /// in PostgreSQL.
+    /// Lets other transactions pass while the current statement waits for a table. This is for the statements that do not block
+    /// writers in PostgreSQL.
     pub fn let_writers_pass(&mut self) {
         self.online.get_or_insert(OnlineStatement { mark: self.locks.set.mark(), retreats: 0 });
     }
 
-    /// Locks a table for a statement that changes it and looks at its rows before. An error may mean that the statement is to be bound
-    /// anew: ask [`Txn::restart_if_catalog_changed`].
+    /// Locks a table for a statement that reads its rows and then changes it. An error may mean that the statement must be bound
+    /// again: ask [`Txn::restart_if_catalog_changed`].
     pub async fn lock_table(&mut self, table: TableId, lock: TableLock) -> Result<()> {
         self.hold([Resource::Table(self.database_id, table)], lock.into()).await
     }
 
-    /// Changes the catalog inside this transaction, from the catalog as the statement found it when it began. Takes the locks that this needs.
-    /// An error may mean that the statement is to be bound anew: ask [`Txn::restart_if_catalog_changed`].
+    /// Changes the catalog inside this transaction, and takes the necessary locks. The edits are based on the catalog at the
+    /// start of the statement. An error may mean that the statement must be bound again: ask [`Txn::restart_if_catalog_changed`].
     pub async fn edit(&mut self, mut edits: Vec<CatalogEdit>) -> Result<()> {
         self.refuse_read_only()?;
         let (cluster, session) = (self.cluster.clone(), self.options.session);
@@ -76,8 +77,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Keeps other transactions from dropping, renaming or overloading the objects that new definitions use. The statement may already
-    /// have rewritten a table, so it starts again only if one of these objects has changed.
+    /// Keeps other transactions from dropping, renaming or overloading the objects that new definitions use. The statement may
+    /// already have rewritten a table, so it starts again only if one of these objects has changed.
     pub async fn lock_used_objects(&mut self, mut objects: BTreeSet<CatalogObject>) -> Result<()> {
         objects.retain(|it| self.base.has(*it));
         if objects.is_empty() {
@@ -103,8 +104,8 @@ impl Txn {
         Err(outrun())
     }
 
-    /// Takes locks that keep what the statement was bound to as it is. One that was not held when the statement began says nothing of the time
-    /// before it was taken.
+    /// Takes locks that keep the objects to which the statement was bound from changing. A new lock does not cover the time
+    /// before it was taken, so this fails if the catalog has changed since the statement began.
     async fn hold(
         &mut self,
         resources: impl IntoIterator<Item = Resource, IntoIter: Send>,
@@ -134,8 +135,8 @@ impl Txn {
         Err(outrun())
     }
 
-    /// Whether a statement failed only because others changed the catalog before it had its locks. It has begun again then, without what it had
-    /// changed in the catalog, and is to be bound anew.
+    /// Returns whether a statement failed only because another transaction changed the catalog before it had its locks. In that
+    /// case, its catalog edits are undone and it has begun again, so the caller must bind it again.
     pub async fn restart_if_catalog_changed(&mut self) -> Result<bool> {
         if !std::mem::take(&mut self.catalog_changed_meanwhile) {
             return Ok(false);
@@ -147,8 +148,8 @@ impl Txn {
         Ok(true)
     }
 
-    /// Goes on with the newest catalog, and with a new snapshot unless the first one stays, if another transaction has changed the catalog.
-    /// The statement must have finished its own reads and edits.
+    /// If another transaction has changed the catalog, continues with the newest catalog, and under READ COMMITTED with a new
+    /// snapshot. The statement must have finished its own reads and edits.
     pub async fn refresh_catalog(&mut self) -> Result<()> {
         match self.cluster.replica.meta.catalog().version == self.base.version {
             true => Ok(()),
@@ -161,7 +162,7 @@ impl Txn {
         self.edits.get(self.edits_before..).unwrap_or_default()
     }
 
-    /// Forgets all edits but the first ones.
+    /// Undoes all edits except the first `keep`.
     pub(super) fn undo_edits(&mut self, keep: usize) {
         if self.edits.len() > keep {
             let undone = self.edits.split_off(keep);
@@ -174,20 +175,20 @@ impl Txn {
         }
     }
 
-    /// The objects that it has changed, with the versions that it has changed them from.
+    /// The objects that the transaction has changed, with the versions on which the changes are based.
     fn made_from(&self) -> Vec<Basis> {
         let objects: BTreeSet<_> = self.edits.iter().filter_map(CatalogEdit::object).collect();
         let basis = |object| (object, self.made_from.get(&object).copied().flatten());
         objects.into_iter().map(basis).collect()
     }
 
-    /// What goes to the log.
+    /// The catalog change that is written to the log.
     pub(super) fn catalog_change(&self) -> CatalogChange {
         let edits = self.edits.iter().map(|edit| self.base.shortened(edit)).collect();
         CatalogChange { edits, made_from: self.made_from() }
     }
 
-    /// Lays own edits over a newer catalog.
+    /// Applies the transaction's edits on top of a newer catalog.
     pub(super) fn rebase(&mut self, newest: Arc<Catalog>) -> Result<()> {
         if !Arc::ptr_eq(&newest, &self.base) {
             if !newest.is_as_known(&self.made_from()) {
@@ -222,7 +223,7 @@ impl Txn {
     }
 }
 
-/// Catalogs with own edits have versions of their own: a plan made from one must not be found again by anybody else.
+/// Gives a catalog with uncommitted edits a unique version, so that no other session finds a cached plan that was made from it.
 pub(super) fn own_version(mut catalog: Catalog) -> Arc<Catalog> {
     static OWN_VERSION: AtomicU64 = AtomicU64::new(1 << 63);
     catalog.version = OWN_VERSION.fetch_add(1, Ordering::Relaxed);

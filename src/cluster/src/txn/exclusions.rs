@@ -1,5 +1,6 @@
-//! Exclusion constraints. A transaction locks the groups of its keys, which are the values that the constraint compares with `=`, and then
-//! looks for conflicts in the newest state. It keeps these locks, so no other transaction passes a check of the same group before it ends.
+//! Exclusion constraints. A transaction locks the groups of its keys, which are the values that the constraint compares with `=`,
+//! and then looks for conflicts in the newest state. It keeps these locks, so no other transaction passes a check of the same
+//! group before it ends.
 
 mod rule;
 mod search;
@@ -50,8 +51,8 @@ impl Txn {
         Rule::new(table, &self.layout(table), index)?.inputs_of(rows)
     }
 
-    /// Checks rows that have been written, given their [inputs](Txn::exclusion_inputs). It waits for transactions that have checked rows
-    /// of the same groups, or are changing a conflicting row.
+    /// Checks rows that have been written, given their [inputs](Txn::exclusion_inputs). It waits for transactions that have
+    /// checked rows of the same groups, or are changing a conflicting row.
     pub async fn find_exclusion_conflict(
         &mut self,
         table: &Arc<Table>,
@@ -59,7 +60,7 @@ impl Txn {
         inputs: &RecordBatch,
     ) -> Result<Option<ExclusionConflict>> {
         let rule = Arc::new(Rule::new(table, &self.layout(table), index)?);
-        // The statement that has given a column another type since has checked all rows.
+        // A later statement has changed a column's type, and has checked all rows itself.
         if !rule.accepts(inputs) {
             return Ok(None);
         }
@@ -84,8 +85,8 @@ impl Txn {
         conflict.transpose()
     }
 
-    /// [`Txn::insert`] with [`ConflictMode::Skip`], which also leaves out the rows that the exclusion constraints among the `arbiters`
-    /// refuse. No arbiters stand for all constraints.
+    /// [`Txn::insert`] with [`ConflictMode::Skip`], which also leaves out the rows that the exclusion constraints among the
+    /// `arbiters` refuse. An empty list of arbiters stands for all constraints.
     pub async fn insert_unless_excluded(
         &mut self,
         table: &Arc<Table>,
@@ -236,7 +237,7 @@ impl Txn {
     }
 }
 
-/// Decides for one constraint which proposed rows go in.
+/// Decides for one constraint which of the proposed rows are inserted.
 struct Screen {
     rule: Arc<Rule>,
     keys: Arc<Keys>,

@@ -1,4 +1,5 @@
-//! Deletes expired rows: those that hold a key which a new row needs, all of them before DDL, and a batch of them in the background.
+//! Deletes expired rows: those that hold a key which a new row needs, all of them before DDL, and a batch of them in the
+//! background.
 //!
 //! Readers only hide expired rows. Writers delete an expired row before they reuse its key, so that the stored rows satisfy every
 //! unique index, whatever the clocks of the nodes say.
@@ -27,8 +28,8 @@ impl Txn {
         }
     }
 
-    /// Deletes all expired rows of a table that this transaction has locked exclusively. DDL calls it before it checks the rows or
-    /// changes the time to live, so that no hidden row escapes the check or becomes visible again.
+    /// Deletes all expired rows of a table that this transaction has locked exclusively. DDL calls it before it checks the rows
+    /// or changes the time to live, so that no hidden row escapes the check or becomes visible again.
     pub async fn delete_expired(&mut self, table: &Table) -> Result<()> {
         if !table.is_expiring() {
             return Ok(());
@@ -39,8 +40,8 @@ impl Txn {
         self.end_expired_in_pieces(table, &rows).await
     }
 
-    /// Returns how many rows of a new clone have expired since the time that `past` reads. If the clone's time to live is suspended, the
-    /// rows that were already hidden at that time are deleted. The source's time to live must not be suspended.
+    /// Returns how many rows of a new clone have expired since the time that `past` reads. If the clone's time to live is
+    /// suspended, the rows that were already hidden at that time are deleted. The source's time to live must not be suspended.
     pub async fn age_clone(&mut self, clone: &Table, past: Option<&Txn>) -> Result<usize> {
         let then_us = past.map_or(self.clock_us, |past| past.clock_us);
         let hidden = self.expired_rows(clone, then_us, usize::MAX).await?;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Txn {
-    /// Columns (all live ones, in order) of rows that this transaction can see or has locked.
+    /// Fetches all live columns, in order, of rows that this transaction can see or has locked.
     pub fn fetch(&self, table: &Arc<Table>, rows: &[RowRef]) -> Result<RecordBatch> {
         let layout = self.layout(table);
         self.fetch_columns(&layout, &layout.columns.iter().map(|column| column.id).collect::<Vec<_>>(), rows)

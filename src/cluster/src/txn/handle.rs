@@ -28,10 +28,10 @@ impl TxnHandle {
         if let Some(id) = self.id_if_assigned() {
             return Ok(id);
         }
-        // The next leader takes the transaction for one that has ended, so it must not commit in a later term.
+        // The next leader regards the transaction as ended, so it must not commit in a later term.
         locks.pin_term(&locks.group)?;
         locks.cluster.log.keep_bound_ahead().await?;
-        // Two partitions of one statement may ask at once, and the first id stays.
+        // Two partitions of one statement may ask concurrently. The first id is kept.
         let mut own = locks.id.lock();
         let running = own.take().map_or_else(|| RunningId::new(&locks.group), Ok)?;
         Ok(own.insert(running).id)

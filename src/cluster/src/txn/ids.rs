@@ -1,7 +1,8 @@
 //! The ids that `pg_current_xact_id()` gives to transactions, and the snapshots that tell which of them had ended.
 //!
-//! An id is a timestamp of the oracle, so ids are unique and rise across leaders and restarts. Only the leader knows which of them are in
-//! use. The transactions of earlier leaders cannot commit any more, and their commits precede every snapshot of this one.
+//! An id is a timestamp of the oracle, so ids are unique and rise across leaders and restarts. Only the leader knows which of
+//! them are in use. The transactions of earlier leaders cannot commit any more, and their commits precede every snapshot of this
+//! one.
 
 use super::row_locks::TxnLocks;
 use crate::data::DataGroup;
@@ -11,7 +12,8 @@ use crate::running::RunningTransactions;
 use quiver_base::{Error, Result, SqlState, Term};
 use std::sync::{Arc, Weak};
 
-/// The caller holds the lock of the group's ids, so that no snapshot is computed between the choice of an id and its registration.
+/// Allocates an id. The caller holds the lock of the group's ids, so that no snapshot is computed between the choice of an id and
+/// its registration.
 fn next_id(oracle: &Oracle) -> Result<i64> {
     // PostgreSQL's snapshots have no id whose lower half is zero.
     let id = std::iter::from_fn(|| oracle.next()).find(|id| id.0 as u32 != 0);

@@ -1,11 +1,11 @@
 //! Imports: a transaction writes its buffered rows as segments, and the log carries only their names.
 //!
-//! The last row of each segment is still staged through the log. That entry creates the shard, registers the transaction, and tells
-//! every replica the highest row id in use. The segment then replaces that row as an ordinary spill does, so an import needs no command
-//! that an older node would not know.
+//! The last row of each segment is still staged through the log. That entry creates the shard, registers the transaction, and
+//! tells every replica the highest row id in use. The segment then replaces that row as an ordinary spill does, so an import
+//! needs no command that an older node would not know.
 //!
-//! Where it can, the transaction writes a segment early: in the background, before its last row is staged. The rows stay in the buffer,
-//! where key checks and triggers find them, until the next segment's rows have arrived.
+//! Where it can, the transaction writes a segment early: in the background, before its last row is staged. The rows stay in the
+//! buffer, where key checks and triggers find them, until the next segment's rows have arrived.
 
 use super::Txn;
 use super::buffer::{has_row_over, rows_after};
@@ -29,7 +29,7 @@ const SMALLEST_SHARE: usize = 64;
 /// A background spill of the same transaction can be published first, and the segment is then written again.
 const ATTEMPTS_MAX: usize = 4;
 
-/// How far an import has come.
+/// The phase of an import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Import {
     Off,
@@ -104,7 +104,7 @@ impl EarlySegment {
                 // The objects that were finished are garbage.
                 group.changes.note(shard.id());
             }
-            // A segment that nobody waits for is dropped here, which abandons it.
+            // If the receiver is gone, the segment is dropped here, which abandons it.
             drop(sender.send(publish.map(|publish| Unproposed::new(group, shard, publish))));
         };
         Some((segment, write))
@@ -135,9 +135,9 @@ pub(super) fn take_all_but_last_row(write: &mut ShardWrite) -> Option<Vec<Arc<Ro
 }
 
 impl Txn {
-    /// Lets the rows that are inserted from now on bypass the log. An archived log must hold every row, because a restore may have to
-    /// do without the newest segments, so this has no effect on a node with an archive. Nor has it any after a savepoint.
-    /// Returns whether this call has begun an import. A statement in a trigger may find one running.
+    /// Lets the rows that are inserted from now on bypass the log. This has no effect after a savepoint, or on a node with an
+    /// archive: an archived log must hold every row, because a restore may have to do without the newest segments. Returns
+    /// whether this call has begun an import. A statement in a trigger may find one running already.
     pub fn begin_import(&mut self) -> bool {
         let was_off = self.import == Import::Off;
         if self.cluster.archive().is_none() && self.savepoints.is_empty() {
@@ -146,8 +146,8 @@ impl Txn {
         was_off && self.import == Import::Running
     }
 
-    /// Begins an import for a statement that is about to replace rows of `bytes` in all, if that keeps many vectors out of the log.
-    /// Returns whether the statement has to [end](Txn::end_import) one.
+    /// Begins an import for a statement that is about to replace rows of `bytes` in all, if that keeps many vectors out of the
+    /// log. Returns whether the statement has to [end](Txn::end_import) one.
     pub fn begin_import_of_versions(&mut self, table: &Table, bytes: usize) -> bool {
         let is_vector = |ty: &SqlType| matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_));
         let pays = bytes > self.cluster.replica.config.txn_stage_bytes
@@ -167,7 +167,7 @@ impl Txn {
         staged
     }
 
-    /// The bytes that an import buffers before it writes segments. As many may belong to early segments.
+    /// The bytes that an import buffers before it writes segments. The rows of early segments may take as much again.
     fn import_bytes(&self) -> usize {
         let config = &self.cluster.replica.config;
         let affordable = self.memory.budget().least_limit_bytes() / 16;
@@ -216,8 +216,8 @@ impl Txn {
         writes.iter_mut().filter_map(take).collect()
     }
 
-    /// Starts early segments for the buffered rows that have none, and stages the previous ones. Returns false, without doing either,
-    /// if a part of the buffer must go through the log.
+    /// Starts early segments for the buffered rows that have none, and stages the previous ones. Returns false, without doing
+    /// either, if a part of the buffer must go through the log.
     pub(super) async fn write_early(&mut self) -> Result<bool> {
         if self.import != Import::Running
             || self.buffer.has_pending_deletes()

@@ -1,4 +1,5 @@
-//! Rows going in: routed to shards, checked against every unique key under key locks, given row ids, buffered.
+//! Inserts and updates rows: routes them to shards, checks them against every unique key under key locks, assigns their row ids,
+//! and buffers them.
 
 use super::refused_row::RefusedRow;
 use super::{ConflictMode, InsertOutcome, Prior, RowRef, Txn};
@@ -18,29 +19,30 @@ use quiver_storage::{LINEAGE_STRIDE, RowBatch, TableLayout, encode_key};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Above so many rows look-ups leave the async thread.
+/// The key look-ups for more rows than this run on a blocking thread.
 const INLINE_ROWS_MAX: usize = 256;
 /// A piece of a large update has at least this size, even if its rows are wide and therefore few.
 const LARGE_UPDATE_BYTES: usize = 256 << 10;
-/// So often all locks of a statement are wanted at once before it keeps those that it has.
+/// How often a statement tries to get all its locks together. After that, it keeps the locks that it has while it waits for the
+/// others.
 const TOGETHER_MAX: usize = 50;
 
-/// A batch with what its checks need.
+/// A batch of new rows, with the data that its checks need.
 #[derive(Debug)]
 struct Incoming {
     batch: RecordBatch,
-    /// Positions in `shards`, one a row.
+    /// For each row, the position of its shard in `shards`.
     shard_at: Vec<usize>,
     shards: Vec<ShardId>,
     keys: Vec<KeyValues>,
-    /// One a key: whether a key's row can be in one shard only.
+    /// For each key, whether its value determines the shard of a row.
     routed: Vec<bool>,
     layout: Arc<TableLayout>,
-    /// Which rows have expired already, if the table has a time to live. Such a row takes no key, and is deleted at once.
+    /// Which rows have expired already, if the table has a time to live. Such a row occupies no key, and is deleted immediately.
     expired: Vec<bool>,
 }
 
-/// For each key, for each row, the row that has the key already.
+/// For each key and each new row, the existing row that has the same key value.
 type Priors = Vec<Vec<Option<RowRef>>>;
 
 impl Incoming {
@@ -69,7 +71,7 @@ impl Incoming {
         self.expired.get(row) == Some(&true)
     }
 
-    /// Whether every key is over columns of a list, computed ones included.
+    /// Whether every key depends only on the listed columns, directly or through computed columns.
     fn has_keys_over(&self, columns: &[ColumnId]) -> bool {
         let is_of_them = |id: &ColumnId| match self.layout.computed(*id) {
             Some(computed) => computed.of.columns().iter().all(|id| columns.contains(id)),
@@ -82,7 +84,7 @@ impl Incoming {
         self.batch.num_rows()
     }
 
-    /// Locks on all keys, in one order for everybody.
+    /// The locks on all keys, sorted so that all transactions take them in the same order.
     fn resources(&self, database: quiver_base::DatabaseId) -> Vec<Resource> {
         let key_resources = |key: &KeyValues| {
             let id = key.def.id;
@@ -96,7 +98,7 @@ impl Incoming {
         resources
     }
 
-    /// Looks keys up in the newest committed state and what this transaction has staged.
+    /// Looks the keys up in the newest committed state and in the rows that this transaction has staged.
     fn committed_priors(&self, source: &SnapshotSource) -> Result<Priors> {
         let newest = source.group.last_commit();
         let mut priors: Priors = vec![vec![None; self.rows()]; self.keys.len()];
@@ -134,18 +136,18 @@ pub(super) fn take_rows(values: &[ArrayRef], wanted: &[u32], rows: usize) -> Res
     values.iter().map(|array| Ok(take(array, &wanted, None)?)).collect()
 }
 
-/// Which rows go in.
+/// The result of the key checks: which rows are inserted.
 struct Verdict {
     accepted: Vec<u32>,
     conflicts: Vec<(usize, Prior)>,
-    /// By the position of a deferrable key, the rows that go in although that key is taken.
+    /// For each position of a deferrable key, the rows that are inserted although they duplicate that key.
     duplicates: BTreeMap<usize, Vec<u32>>,
-    /// Rows were locked on the way.
+    /// Whether the check has found existing rows, which it may have locked.
     met_rows: bool,
 }
 
 impl Txn {
-    /// Inserts rows. `batch` has one column a live column of the table, in order, already checked for type, NOT NULL and CHECK.
+    /// Inserts rows. `batch` has the table's live columns in order, and has already been checked for types, NOT NULL and CHECK.
     /// Waits for transactions that hold one of the keys.
     pub async fn insert(
         &mut self,
@@ -176,11 +178,11 @@ impl Txn {
         self.update_in_part(table, rows, new_rows, &[]).await
     }
 
-    /// Ends locked row versions and inserts `new_rows` in their place, row for row; keys are checked after all old versions have
-    /// ended. Returns where the new versions are.
+    /// Replaces locked row versions with `new_rows`, row for row, and returns the new versions. Keys are checked after all old
+    /// versions have been deleted.
     ///
-    /// The columns `kept` keep their values. If all unique keys are over those columns, no
-    /// other transaction can take such a key: one that wants it waits for the old row.
+    /// The columns in `kept` keep their values. If all unique keys depend only on those columns, they need no check: another
+    /// transaction that wants such a key waits for the old row.
     pub async fn update_in_part(
         &mut self,
         table: &Arc<Table>,
@@ -316,7 +318,7 @@ impl Txn {
             if !self.lock_together(&rows, row_mode.into(), *before, patient).await? {
                 continue;
             }
-            // A row that its owner has meanwhile deleted or moved takes no key any more.
+            // A row that its holder has meanwhile deleted or updated no longer occupies the key.
             if !self.are_live(&owners) {
                 tokio::task::yield_now().await;
                 continue;
@@ -338,9 +340,9 @@ impl Txn {
         }
     }
 
-    /// Locks keys or rows all at once. If one is not free, it waits for that one without the other locks of the check, so that statements
-    /// which want the same in another order do not deadlock, and returns false. A `patient` caller keeps its locks instead, so that it
-    /// makes progress where some are always taken.
+    /// Locks all these keys or rows together. If one is not free, this releases the other locks of the check, waits for that one,
+    /// and returns false. Statements that want the same locks in another order then do not deadlock. A `patient` caller keeps its
+    /// locks instead, so that it makes progress even if some are always taken.
     async fn lock_together(
         &self,
         resources: &[Resource],
@@ -360,7 +362,8 @@ impl Txn {
         self.acquire([busy], mode).await.map(|_| false)
     }
 
-    /// Releases some of the locks that a check has taken since a mark. Those of a locking query that runs meanwhile have other modes.
+    /// Releases some of the locks that a check has taken since a mark. Those of a locking query that runs meanwhile have other
+    /// modes.
     fn release_checks(&self, mark: usize, is_done_with: impl Fn(Resource) -> bool) {
         self.locks.set.release_since(mark, |resource, mode| {
             let is_of_check = matches!(resource, Resource::Key(..))
@@ -369,7 +372,7 @@ impl Txn {
         });
     }
 
-    /// Releases the rows that the statement leaves as they are, and the keys of rows that do not go in.
+    /// Releases the locks on the rows that the statement leaves unchanged, and on the keys of the rows that are not inserted.
     fn release_unneeded(&self, before: usize, incoming: &Incoming, mode: &ConflictMode, verdict: &Verdict) {
         let mut needed: HashSet<Resource> = HashSet::new();
         let rows: Vec<usize> = match mode {
@@ -419,7 +422,8 @@ impl Txn {
         Ok(priors)
     }
 
-    /// Goes through the rows in order: each is refused, reported, or goes in and takes its keys from those after it.
+    /// Decides on the rows in order. Each row raises an error, is reported as a conflict, or is accepted, after which later rows
+    /// conflict with its keys.
     fn judge(
         &self,
         table: &Table,
@@ -469,7 +473,7 @@ impl Txn {
         Ok(verdict)
     }
 
-    /// Buffers rows under fresh ids.
+    /// Assigns new row ids to the accepted rows and buffers them.
     fn add(&mut self, incoming: &Incoming, accepted: &[u32]) -> Result<Vec<(usize, RowRef)>> {
         let mut inserted = Vec::with_capacity(accepted.len());
         for (at, shard) in incoming.shards.iter().enumerate() {
@@ -511,7 +515,7 @@ impl Txn {
     }
 }
 
-/// Runs what may read from disk away from the async threads.
+/// Runs work that may read from disk on a blocking thread, so that it does not stall the async threads.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {

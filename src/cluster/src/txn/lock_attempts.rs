@@ -1,5 +1,6 @@
-//! Row locks that a part of a statement takes and may give back. Several parts of one statement can lock rows at the same time, and
-//! they share the transaction's locks. An attempt can therefore be undone only if no other part has asked for a lock since it began.
+//! Tracks row locks that a part of a statement takes and may release again. Several parts of one statement can lock rows
+//! concurrently, and they share the transaction's locks. An attempt can therefore be undone only if no other part has requested a
+//! lock since it began.
 
 use parking_lot::Mutex;
 

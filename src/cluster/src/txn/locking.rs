@@ -1,4 +1,5 @@
-//! The table locks of a transaction, and what it does if a table has changed while it waited for one. Row locks are in `row_locks.rs`.
+//! Takes the table locks of a transaction, and handles a table that has changed during the wait for its lock. Row locks are in
+//! `row_locks.rs`.
 
 use super::row_locks::RowLocker;
 use super::{RowRef, Txn, outdated};
@@ -16,9 +17,9 @@ impl Txn {
         self.lock_for(table, TableLock::RowExclusive).await
     }
 
-    /// Locks a table for a statement that locks or writes its rows. Returns true if it had to wait, or if the table was changed before
-    /// it had the lock. The statement has then begun again, and must be analysed anew. A transaction with one snapshot fails with 40001
-    /// if the rows have moved to other shards.
+    /// Locks a table for a statement that locks or writes its rows. Returns true if it had to wait, or if the table was changed
+    /// before it had the lock. The statement has then begun again, and must be analysed anew. A transaction with one snapshot
+    /// fails with 40001 if the rows have moved to other shards.
     pub async fn lock_for(&mut self, table: &Table, lock: TableLock) -> Result<bool> {
         if self.catalog.latest.is_some() {
             // A read of the past would find the same outdated table again.
@@ -53,7 +54,8 @@ impl Txn {
         }
     }
 
-    /// What became of a table that somebody else has changed since the statement began, if somebody has.
+    /// Returns `Some` if another transaction has changed the table since the statement began. The inner value is the newest
+    /// definition, or `None` if the table was dropped.
     fn changed(&self, table: &Table) -> Option<Option<Arc<Table>>> {
         let newest = self.cluster.replica.meta.catalog();
         if Arc::ptr_eq(&newest, &self.base)
@@ -77,7 +79,8 @@ impl Txn {
         self.locks.set.acquire(resources, mode, self.locks.timeout()).await
     }
 
-    /// What every write begins with: allowed, admitted, the table locked and still as the caller knows it.
+    /// Begins every write: checks that it is allowed, locks the table, checks that the table has not changed, and applies
+    /// backpressure.
     pub(super) async fn begin_write(&mut self, table: &Table) -> Result<()> {
         if !table.is_temporary() || self.is_reader() {
             self.refuse_read_only()?;
@@ -138,8 +141,8 @@ impl Txn {
         self.acquire(rows, RowLock::Remove.into()).await.map(drop)
     }
 
-    /// Records that new versions have replaced old ones, and whether each keeps its keys. A statement that meets an old version after
-    /// the commit continues with the new one.
+    /// Records that new versions have replaced old ones, and whether each keeps its keys. A statement that meets an old version
+    /// after the commit continues with the new one.
     pub fn note_replaced(&self, versions: impl Iterator<Item = (RowRef, RowRef, bool)>) {
         let (mut origins, mut private) = (Vec::new(), Vec::new());
         for (old, new, keeps_keys) in versions {

@@ -1,4 +1,5 @@
-//! Keeps the buffered rows that cannot go to the log yet in mapped files: those of temporary tables, and those that a savepoint may take back.
+//! Moves buffered rows that cannot go to the log into memory-mapped files. These are the rows of temporary tables, and the rows
+//! that a rollback to a savepoint may undo.
 
 use super::Txn;
 use super::buffer::split_write;
@@ -13,7 +14,8 @@ use quiver_storage::{MappedRows, ShardWrite};
 const OWN_KEY_BYTES: usize = 112;
 
 impl Txn {
-    /// Returns the same rows in a [mapped file](MappedRows), where they take no memory. The session fails if the file cannot be read.
+    /// Returns the same rows in a [mapped file](MappedRows), where they take no memory. The session fails if the file cannot be
+    /// read.
     pub fn map_rows(&self, rows: impl IntoIterator<Item = Result<RecordBatch>>) -> Result<Vec<RecordBatch>> {
         self.mapped()?.map(self.cluster.disk(), rows)
     }
@@ -32,7 +34,8 @@ impl Txn {
         self.mapped.as_deref().ok_or_else(|| Error::internal("only a session can map rows"))
     }
 
-    /// Maps the buffered rows of temporary tables if they are many, and those of the other tables too unless these `can_be_staged`.
+    /// Maps the buffered rows of temporary tables if they are many, and those of the other tables too unless these
+    /// `can_be_staged`.
     pub(super) fn map_if_large(&mut self, can_be_staged: bool) {
         let threshold = MappedRows::threshold_bytes(self.memory.budget());
         let Some(mapped) = self.mapped.as_ref().filter(|_| self.buffer.bytes() > threshold) else { return };
@@ -46,7 +49,7 @@ impl Txn {
         }
     }
 
-    /// Gives back the memory of the rows that the buffer has let go of.
+    /// Releases the memory of the rows that the buffer no longer holds in memory.
     pub(super) fn release_buffer_memory(&mut self) {
         self.memory.shrink(self.memory.bytes().saturating_sub(self.buffer.resident_bytes()));
     }

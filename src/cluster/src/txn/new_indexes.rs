@@ -22,7 +22,7 @@ impl Txn {
         !self.edits.is_empty()
     }
 
-    /// The indexes to build after the commit. Whatever a rollback to a savepoint has undone is not among them.
+    /// The indexes to build after the commit. Indexes that a rollback to a savepoint has undone are not among them.
     pub fn new_indexes(&self) -> Vec<NewIndex> {
         let changed = self.edits.iter().filter_map(|edit| match edit {
             CatalogEdit::PutTable(_, table) => Some(table.id),

@@ -1,6 +1,7 @@
 //! Checks that the rows of a table obey a new unique key, in memory that does not grow with the table.
 //!
-//! A pass over the table collects and sorts one share of the keys' hashes. Only keys whose hash occurs twice are compared in full.
+//! A pass over the table collects and sorts one share of the keys' hashes. Only keys whose hash occurs twice are compared in
+//! full.
 
 use super::Txn;
 use super::insert::blocking;
@@ -15,7 +16,7 @@ use quiver_catalog::Table;
 use quiver_storage::{KeyDef, ScanRequest, Snapshot, TableLayout};
 use std::sync::Arc;
 
-/// Rows of a piece of a scan over keys.
+/// The number of rows in one batch of a scan over keys.
 const SCAN_BATCH_ROWS: usize = 8_192;
 /// The hashes of one pass take up to this share of the memory limit.
 const HASHES_SHARE: usize = 16;
@@ -23,7 +24,8 @@ const HASHES_SHARE: usize = 16;
 const SUSPECTS_MAX: usize = 1_024;
 
 impl Txn {
-    /// Checks a new key over the rows a table has; 23505 naming a duplicate. The caller holds the exclusive lock.
+    /// Checks a table's existing rows against a new unique key. Fails with 23505 and names a duplicate. The caller holds the
+    /// exclusive lock.
     pub async fn check_unique(&mut self, table: &Arc<Table>, index: IndexId) -> Result<()> {
         self.delete_expired(table).await?;
         let Some(index) = unique_indexes(table).find(|candidate| candidate.id == index) else {
@@ -112,7 +114,7 @@ impl NewKey<'_> {
             columns: key.columns.iter().filter_map(|id| layout.column(*id)).cloned().collect(),
             ..TableLayout::default()
         };
-        // An error shows the columns, and no bytes made of them.
+        // An error shows the values of the columns, not the bytes that are computed from them.
         let index = unique_indexes(table).find(|index| index.id == key.id && index.nulls_equal);
         let shown = index.into_iter().flat_map(|index| &index.columns).map(|key| key.column);
         let shown: Vec<ColumnId> = shown.filter(|id| layout.column(*id).is_some()).collect();

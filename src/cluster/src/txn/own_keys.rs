@@ -1,5 +1,5 @@
-//! Keys of rows that a transaction has inserted and still buffers, so that its next rows are checked against them without
-//! indexing the buffer again for every statement.
+//! Indexes the keys of the rows that a transaction has inserted and still buffers. Later rows are checked against these keys, so
+//! the buffer does not have to be indexed again for every statement.
 
 use super::buffer::Buffer;
 use super::{RowRef, Txn};
@@ -17,12 +17,12 @@ pub(super) struct OwnKeys(HashMap<IndexId, HashMap<u64, Vec<OwnKey>>>);
 #[derive(Clone, Copy, Debug)]
 struct OwnKey {
     row: RowRef,
-    /// The buffer's position before the row went in.
+    /// The buffer's position before the row was inserted.
     position: usize,
 }
 
 impl OwnKeys {
-    /// Makes sure that the index knows every buffered row: it may be younger than they are.
+    /// Ensures that the keys of all buffered rows are known for an index, which may have been created after they were inserted.
     pub(super) fn cover(
         &mut self,
         layout: &TableLayout,
@@ -53,8 +53,8 @@ impl OwnKeys {
         Ok(())
     }
 
-    /// The buffered row that has the key, if this transaction has not ended it. Rows in other shards than the table's are of
-    /// before a TRUNCATE or a rewrite.
+    /// The buffered row that has the key, unless this transaction has deleted it. Rows in shards that the table no longer has are
+    /// ignored, because they predate a TRUNCATE or a rewrite.
     pub(super) fn find(
         &self,
         layout: &TableLayout,
@@ -110,7 +110,7 @@ impl OwnKeys {
         }
     }
 
-    /// Forgets the rows that have left the buffer. No later savepoint takes the others back.
+    /// Forgets the rows that have left the buffer. No rollback to a later savepoint removes the others.
     pub(super) fn keep_buffered(&mut self, buffer: &Buffer) {
         for keys in self.0.values_mut() {
             keys.retain(|_, rows| {
@@ -123,7 +123,8 @@ impl OwnKeys {
         }
     }
 
-    /// Forgets the rows that have gone to the log. Those of temporary tables stay, and no later savepoint takes them back.
+    /// Forgets the rows that have gone to the log. Those of temporary tables stay, and no rollback to a later savepoint removes
+    /// them.
     pub(super) fn set_flushed(&mut self) {
         self.0.retain(|_, keys| {
             keys.values().flatten().next().is_some_and(|own| crate::data::is_temporary(own.row.shard))
@@ -132,7 +133,7 @@ impl OwnKeys {
     }
 }
 
-/// Columns of a stored batch. A column younger than the batch cannot be in a key of its rows but as NULL, so none is an error.
+/// Columns of a buffered batch, by id. Fails for a column that was added after the batch was written.
 fn columns_by_id(layout: &TableLayout, batch: &RecordBatch, ids: &[ColumnId]) -> Result<Vec<ArrayRef>> {
     let schema = batch.schema_ref();
     let position = |id: &ColumnId| {
@@ -152,7 +153,7 @@ fn columns_by_id(layout: &TableLayout, batch: &RecordBatch, ids: &[ColumnId]) ->
 }
 
 impl Txn {
-    /// Makes the own rows' keys of every unique index known.
+    /// Ensures that the keys of the transaction's buffered rows are known for every unique index.
     pub(super) fn cover_own_keys(
         &mut self,
         layout: &TableLayout,

@@ -1,5 +1,6 @@
-//! The parts of a transaction that reach through a partitioned table to its partitions. A statement locks the table that it names, and then
-//! only those partitions in which it locks or writes rows. Writers and DDL both lock a tree from the top down, so that they do not deadlock.
+//! The parts of a transaction that reach through a partitioned table to its partitions. A statement locks the table that it
+//! names, and then only those partitions in which it locks or writes rows. Writers and DDL both lock a tree from the top down, so
+//! that they do not deadlock.
 
 use super::{RowRef, Txn, outdated};
 use crate::locks::Resource;
@@ -17,7 +18,8 @@ impl Txn {
         owner.ok_or_else(|| Error::internal(format!("no table has shard {}", row.shard)))
     }
 
-    /// The locks that edits take before all others: those of the partitioned tables that they change, or from which they drop a partition.
+    /// The locks that edits take before all others: those of the partitioned tables that they change, or from which they drop a
+    /// partition.
     pub(super) fn tree_locks(&self, edits: &[CatalogEdit]) -> Vec<Resource> {
         let (database, mut levels) = (&self.database, BTreeSet::new());
         for edit in edits {
@@ -34,7 +36,8 @@ impl Txn {
         levels.into_iter().map(|(_, id)| Resource::Table(self.database_id, id)).collect()
     }
 
-    /// Brings the statement's catalog up to date if the partitions that store some locked rows have changed before they were locked.
+    /// Brings the statement's catalog up to date if the partitions that store some locked rows have changed before they were
+    /// locked.
     pub async fn refresh_partitions(&mut self, table: &Table, rows: &[RowRef]) -> Result<()> {
         if !table.is_partitioned() {
             return Ok(());
@@ -59,7 +62,7 @@ impl Txn {
         read_ts: Timestamp,
     ) -> Result<Vec<Option<RowRef>>> {
         let database = self.database.clone();
-        // The keys of an index with NULLS NOT DISTINCT arrive as bytes, from which no partition can be told.
+        // The keys of an index with NULLS NOT DISTINCT arrive as bytes, from which the partition cannot be determined.
         let plain = table.indexes.iter().filter(|it| it.id == index && !it.nulls_equal);
         let columns: Vec<ColumnId> = plain.flat_map(|index| &index.columns).map(|key| key.column).collect();
         let mut found = vec![None; keys.first().map_or(0, |values| values.len())];

@@ -1,4 +1,4 @@
-//! Lets a transaction read its database as it was at a time.
+//! Lets a transaction read its database as of an earlier time (AS OF SYSTEM TIME).
 
 use super::edits::own_version;
 use super::{Txn, TxnOptions};
@@ -15,7 +15,7 @@ const CLOCK_OFFSET_MAX: u64 = 1_000_000;
 /// The pause while commits that have their timestamps are still being applied.
 const APPLY_POLL: Duration = Duration::from_millis(1);
 
-/// What a transaction needs to keep its view of the past under the current access rules.
+/// The state that a transaction needs to keep its view of the past under the current access rules.
 #[derive(Debug)]
 pub(super) struct Reading {
     time: Timestamp,
@@ -24,8 +24,8 @@ pub(super) struct Reading {
 }
 
 impl Txn {
-    /// A read-only transaction that sees the rows and the catalog of a time, given in microseconds since 1970. It exists only on the
-    /// leader, whose merges wait for it.
+    /// A read-only transaction that sees the rows and the catalog as of a time, given in microseconds since 1970. It can run only
+    /// on the leader, whose merges keep the rows that it reads.
     pub async fn as_of(&self, time_us: i64) -> Result<Txn> {
         let (group, mut time) = (&self.group, Timestamp(time_us.max(0).cast_unsigned()));
         self.cluster.leadership.wait_readable(group).await?;
@@ -57,7 +57,8 @@ impl Txn {
             if time < past.start(clock()) {
                 return Err(self.not_retained(Some(past.start(clock()))));
             }
-            // A time within a commit of both DDL and rows moves to the end of that commit, for which a statement would have waited.
+            // A time within a commit of both DDL and rows moves to the end of that commit, for which a statement would have
+            // waited.
             for at in 0..past.changes.len() {
                 let rows = match past.changes[at].rows {
                     _ if past.changes[at].at > time => break,
@@ -106,7 +107,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Applies what has changed in the privileges, policies and roles since the last statement of a transaction that reads the past.
+    /// Applies the changes to privileges, policies and roles since the last statement of a transaction that reads the past.
     pub(super) fn follow_current_rules(&mut self) -> Result<()> {
         let Some(reading) = &mut self.past else { return Ok(()) };
         let (id, time, now) = (self.database_id, reading.time, self.cluster.catalog());
@@ -129,8 +130,8 @@ impl Txn {
         self.rebase(catalog)
     }
 
-    /// The tables whose policies consult a table that has changed since the time that is read. Its old rows might grant what its current
-    /// rows deny.
+    /// The tables whose policies consult a table that has changed since the time that is read. Its old rows might grant what its
+    /// current rows deny.
     fn undecidable_tables(&self, then: &Catalog) -> Vec<TableId> {
         let (id, now) = (self.database_id, self.cluster.catalog());
         let Some((old, new)) = then.databases.get(&id).zip(now.databases.get(&id)) else { return Vec::new() };

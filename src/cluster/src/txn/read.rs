@@ -1,4 +1,4 @@
-//! What one statement sees.
+//! The view of the data that one statement reads: its catalog, and the snapshots of shards with the transaction's own writes.
 
 use super::ids::SnapshotMoment;
 use super::row_locks::{RowLocker, TxnLocks};
@@ -20,8 +20,8 @@ use quiver_catalog::{Catalog, Database, Index, IndexMethod, KeyColumn, Partition
 use quiver_storage::{ComputedValues, KeyDef, RowFilter, Snapshot, TableLayout};
 use std::sync::Arc;
 
-/// A catalog and a read timestamp that belong together, with the transaction's own writes laid over. Every snapshot of a
-/// shard is taken once, so a table that appears twice in a statement reads the same. Cheap to clone.
+/// A catalog and a read timestamp that belong together, overlaid with the transaction's own writes. The snapshot of each shard is
+/// taken once, so a table that appears twice in a statement has the same rows both times. Cheap to clone.
 #[derive(Clone)]
 pub struct ReadView(Arc<Inner>);
 
@@ -41,11 +41,11 @@ struct Inner {
     isolation: Isolation,
 }
 
-/// Where snapshots come from: a group, and what the reading transaction has not committed.
+/// The source of snapshots: a data group, and the uncommitted writes of the reading transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotSource {
     pub(crate) group: Arc<DataGroup>,
-    /// Set once it has staged rows.
+    /// The transaction's id in the log, once it has staged rows.
     pub(crate) staged: Option<TxnId>,
     pub(crate) own: Arc<Written>,
     /// See [`DataGroup::installs`].
@@ -89,7 +89,8 @@ impl SnapshotSource {
         Ok(concat_batches(parts[0].schema_ref(), &parts)?)
     }
 
-    /// A shard at a timestamp with own writes. A shard that nobody has written to is not there yet: it is empty.
+    /// The snapshot of a shard at a timestamp, with the transaction's own writes. A shard that has never been written to does not
+    /// exist yet, and reads as empty.
     pub(crate) fn snapshot(&self, shard: ShardId, read_ts: Timestamp) -> Arc<Snapshot> {
         let base = self.without_buffered(shard, read_ts);
         match self.own.shard(shard) {
@@ -100,8 +101,9 @@ impl SnapshotSource {
         }
     }
 
-    /// The row that has each unique key, unless this transaction has ended it; without rows that are still in the session. Own deletes are
-    /// taken off what was found: hidden before, the last version of a row would have all older ones looked at.
+    /// The row that has each unique key, unless this transaction has deleted it. Rows that are still buffered in the session are
+    /// not searched. The transaction's deletes are applied after the look-up, because hiding the newest version of a row
+    /// beforehand would make the look-up examine all older versions.
     pub(crate) fn find_keys(
         &self,
         shard: ShardId,
@@ -186,8 +188,8 @@ impl ReadView {
         Ok((table, self.0.source.fetch(self.read_ts(), &self.layout(table), &columns(table)?, shard, rows)?))
     }
 
-    /// The database in which a scan finds the partitions of a table. A transaction with one snapshot keeps reading the partitions of
-    /// that time if one of them has been detached or dropped since. It fails with 40001 if that would hide its own changes.
+    /// The database in which a scan finds the partitions of a table. A transaction with one snapshot keeps reading the partitions
+    /// of that time if one of them has been detached or dropped since. It fails with 40001 if that would hide its own changes.
     pub fn database_with_partitions(&self, root: &Table) -> Result<&Arc<Database>> {
         let (Inner { source, database: own, .. }, id) = (&*self.0, self.0.database.id);
         let first = source.first.as_ref().filter(|first| !Arc::ptr_eq(first, &source.base));
@@ -244,7 +246,8 @@ impl ReadView {
         self.0.footprint.is_some()
     }
 
-    /// In a serializable transaction, records that the result depends on the rows of a table that pass a filter, or on all rows if there is none.
+    /// In a serializable transaction, records that the result depends on the rows of a table that pass a filter, or on all rows
+    /// if there is no filter.
     pub fn note_read(&self, table: &Table, filter: impl FnOnce() -> Option<Arc<dyn RowFilter>>) {
         if let Some(footprint) = self.0.footprint.as_ref().filter(|_| !table.is_temporary()) {
             let filter = filter();
@@ -252,8 +255,8 @@ impl ReadView {
         }
     }
 
-    /// One snapshot a shard, in the order of `table.shards`. 72000 once the statement has been running for too long, or if this node has merged or
-    /// dropped what it would read.
+    /// One snapshot for each shard, in the order of `table.shards`. Fails with 72000 if the statement has been running for too
+    /// long, or if this node has merged or dropped the data that it would read.
     pub fn snapshots(&self, table: &Table) -> Result<Vec<Arc<Snapshot>>> {
         self.0.lease.check()?;
         self.refuse_replaced(table)?;
@@ -324,12 +327,12 @@ impl ReadView {
         self.0.locks.cluster.disk()
     }
 
-    /// Counts what reads tables.
+    /// The usage counters of tables and indexes.
     pub fn usage(&self) -> &Usage {
         &self.0.layouts.usage
     }
 
-    /// The table as storage wants it described.
+    /// The table's layout for the storage engine.
     pub fn layout(&self, table: &Arc<Table>) -> Arc<TableLayout> {
         self.0.layouts.of(table)
     }

@@ -4,8 +4,8 @@ use super::{Txn, TxnOptions};
 use std::sync::Arc;
 
 impl Txn {
-    /// A transaction that sees what the current statement sees, own writes included. Its snapshot never advances, and it cannot write.
-    /// The rows that its plans lock are locked for the original.
+    /// A transaction that sees the same data as the current statement, including its writes. Its snapshot never advances, and it
+    /// cannot write. The rows that its plans lock are locked for the original.
     #[must_use]
     pub fn reader(&self) -> Txn {
         let options = TxnOptions { read_only: true, session: 0, ..self.options };
@@ -23,8 +23,9 @@ impl Txn {
         reader
     }
 
-    /// Has queries read the transaction's own rows as a copy does, until [`Self::show_writes`] or the next [`Self::begin_statement`].
-    /// Returns false, and changes nothing, if the rows are the same or the copy's are no longer valid.
+    /// Makes queries see the transaction's own rows as `reader` sees them, until [`Self::show_writes`] or the next
+    /// [`Self::begin_statement`]. Returns false, and changes nothing, if the rows are the same or the reader's are no longer
+    /// valid.
     pub fn hide_writes_since(&mut self, reader: &Txn) -> bool {
         // Rows that were staged later would appear beside those that were staged before.
         let is_valid = (reader.staged.is_none() || reader.stagings == self.stagings)
@@ -43,7 +44,7 @@ impl Txn {
         self.earlier_writes = None;
     }
 
-    /// Whether it is such a copy.
+    /// Whether this transaction is a read-only copy of another one.
     pub fn is_reader(&self) -> bool {
         self.is_reader
     }

@@ -13,7 +13,7 @@ use quiver_catalog::{Catalog, Table};
 use quiver_storage::KeyDef;
 use std::sync::Arc;
 
-/// Above so many keys look-ups leave the async thread.
+/// The look-ups for more keys than this run on a blocking thread.
 const INLINE_KEYS_MAX: usize = 256;
 
 /// The occasion on which a foreign key looks for the rows to which it refers.
@@ -25,14 +25,15 @@ pub enum KeyCheck {
     Due,
     /// A new constraint is validated against the newest state, whatever the isolation level.
     Validation,
-    /// The same for a constraint that other transactions enforce already, so that no row has to be locked.
+    /// Like `Validation`, but other transactions already enforce the constraint, so no row has to be locked.
     Unlocked,
 }
 
 impl Txn {
-    /// Locks the rows that have some keys of a unique index, and says for each key whether there is one. `keys` has one array for each
-    /// column. A transaction with one snapshot finds only the rows of that snapshot, and fails with 40001 for a key that has gone since.
-    /// As in PostgreSQL, a row that loses its key during the wait counts as missing, even if another row has that key by then.
+    /// Locks the rows that have some keys of a unique index, and says for each key whether there is one. `keys` has one array for
+    /// each column. A transaction with one snapshot finds only the rows of that snapshot, and fails with 40001 for a key that has
+    /// gone since. As in PostgreSQL, a row that loses its key during the wait counts as missing, even if another row has that key
+    /// by then.
     pub async fn lock_referenced(
         &mut self,
         table: &Arc<Table>,
@@ -104,7 +105,8 @@ impl Txn {
         }
     }
 
-    /// For each key whether some row has it, committed by now or written by this transaction. NULLs are in no key.
+    /// For each key, whether a row has it that is committed by now or was written by this transaction. A key with a NULL matches
+    /// no row.
     pub async fn has_keys(
         &mut self,
         table: &Arc<Table>,
@@ -179,7 +181,8 @@ impl Txn {
         if rows <= INLINE_KEYS_MAX { committed() } else { blocking(committed).await }
     }
 
-    /// Refuses to change rows that are there but that the transaction's one snapshot does not show: 40001.
+    /// Fails with 40001 for rows that exist but are not visible in the transaction's snapshot, unless it runs under READ
+    /// COMMITTED.
     pub fn refuse_unseen_rows(&self, rows: &[RowRef]) -> Result<()> {
         if self.options.isolation == Isolation::ReadCommitted {
             return Ok(());

@@ -1,7 +1,7 @@
 //! Locks rows, and follows a row that another transaction has changed to its newest version.
 //!
-//! A running plan locks rows through its [`ReadView`](crate::ReadView), while its statement or a function holds the transaction. The
-//! state that both need is therefore shared.
+//! A running plan locks rows through its [`ReadView`](crate::ReadView), while its statement or a function holds the transaction.
+//! The state that both need is therefore shared.
 
 use super::ids::RunningId;
 use super::lock_attempts::{LockAttempt, LockAttempts};
@@ -28,7 +28,7 @@ const RUN_ROWS_MAX: usize = 1_024;
 /// The result of locking a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Locked {
-    /// The row is locked, and the version that was asked for still counts.
+    /// The row is locked, and the requested version is still valid.
     Same,
     /// Another transaction has updated the row. It is locked, and this is its newest version.
     Newer(RowRef),
@@ -65,14 +65,14 @@ pub(crate) struct TxnLocks {
     pub(super) cluster: Arc<Cluster>,
     pub(super) group: Arc<DataGroup>,
     pub(super) database: DatabaseId,
-    /// The transaction's id, from the first time that it is asked for until the transaction ends.
+    /// The transaction's id, from its first use until the transaction ends.
     pub(super) id: Mutex<Option<RunningId>>,
     is_read_only: bool,
     timeout: Mutex<Option<Duration>>,
     /// The term in which locks were taken. A commit in another one is refused.
     term: OnceLock<Term>,
     /// For each version that the transaction has made by an update, the committed version that it stems from. The ids ascend, and
-    /// include those that a savepoint has taken back.
+    /// include those that a rollback to a savepoint has undone.
     origins: Mutex<HashMap<ShardId, LinkList>>,
     /// The same for the rows that no other transaction sees, which are temporary or newly inserted. Only cursors follow these.
     private_origins: Mutex<HashMap<ShardId, LinkList>>,
@@ -139,7 +139,8 @@ impl TxnLocks {
             .sum()
     }
 
-    /// `private` has the old and the new versions of the rows that no other transaction sees.
+    /// Records the origins of new versions. `private` has the old and the new versions of the rows that no other transaction
+    /// sees.
     pub(super) fn add_origins(&self, versions: Vec<(RowRef, Link)>, private: &[(RowRef, RowRef)]) {
         for (old, new) in private {
             let mut origins = self.private_origins.lock();
@@ -252,8 +253,8 @@ impl RowLocker<'_> {
         Ok(locked)
     }
 
-    /// Locks the table, and its partitions down to the one that has a shard. Returns false for a shard of another table, to which a
-    /// row has moved. Fails if the shard has been truncated, rewritten or dropped meanwhile.
+    /// Locks the table, and its partitions down to the one that has a shard. Returns false for a shard of another table, to which
+    /// a row has moved. Fails if the shard has been truncated, rewritten or dropped meanwhile.
     async fn lock_tables(&self, Request { table, lock, .. }: Request<'_>, shard: ShardId) -> Result<bool> {
         let (mut levels, replaced) = (Vec::new(), || outdated(table).with_source(ShardReplaced));
         if !table.shards.contains(&shard) {
@@ -282,8 +283,8 @@ impl RowLocker<'_> {
         }
     }
 
-    /// Most rows are free and unchanged, so they are locked in runs. A run ends before any other row, because locks must be taken in
-    /// order, or two statements that lock the same rows in the same order could deadlock.
+    /// Most rows are free and unchanged, so they are locked in runs. A run ends before any other row, because locks must be taken
+    /// in order, or two statements that lock the same rows in the same order could deadlock.
     async fn lock_in_shard(
         &self,
         request: Request<'_>,
@@ -405,7 +406,8 @@ impl RowLocker<'_> {
         }
     }
 
-    /// Asks a snapshot and not the shard, because the shards of a commit do not change at the same moment.
+    /// Whether a version is the newest committed one. This asks a snapshot and not the shard, because the shards of a commit do
+    /// not change at the same moment.
     fn is_newest(&self, row: RowRef) -> Result<bool> {
         let group = &self.source.group;
         let Some(shard) = group.shard(row.shard) else { return Ok(false) };

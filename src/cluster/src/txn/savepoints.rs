@@ -1,4 +1,4 @@
-//! The savepoints of a transaction, and what a rollback to one undoes.
+//! Creates, releases and rolls back to the savepoints of a transaction.
 
 use super::Txn;
 use crate::locks::{LockSavepoint, Resource};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Savepoint(pub(crate) usize);
 
-/// What a savepoint goes back to.
+/// The state that a rollback to a savepoint restores.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Mark {
     writes: usize,
@@ -33,7 +33,7 @@ impl Txn {
         self
     }
 
-    /// A point to come back to.
+    /// Creates a savepoint.
     pub fn savepoint(&mut self) -> Savepoint {
         let undoable = self.undoable.as_ref().map_or(0, |actions| actions.position());
         let (writes, edits, locks) = (self.buffer.position(), self.edits.len(), self.locks.set.savepoint());
@@ -41,7 +41,7 @@ impl Txn {
         Savepoint(self.savepoints.len() - 1)
     }
 
-    /// Undoes what came after, and releases the locks that were taken since. The savepoint stays.
+    /// Undoes the changes since a savepoint, and releases the locks that were taken since. The savepoint stays.
     pub fn rollback_to(&mut self, savepoint: Savepoint) {
         let Some(mark) = self.savepoints.get(savepoint.0).copied() else { return };
         self.savepoints.truncate(savepoint.0 + 1);
@@ -63,8 +63,8 @@ impl Txn {
         }
     }
 
-    /// Forgets a savepoint and those after it; what was written since stays. While one is kept, rows stay in the buffer: what has
-    /// gone to the log cannot be taken back in part.
+    /// Releases a savepoint and all later ones, and keeps the changes since then. While any savepoint exists, rows stay in the
+    /// buffer, because staged rows cannot be partly undone.
     pub fn release(&mut self, savepoint: Savepoint) {
         self.savepoints.truncate(savepoint.0);
     }

@@ -1,4 +1,4 @@
-//! Lets a transaction read by the snapshot of another one, or take its own snapshot later.
+//! Lets a transaction adopt the snapshot of another one, or take its own snapshot later.
 
 use super::Txn;
 use crate::leases::Lease;
@@ -19,7 +19,7 @@ pub struct ExportedSnapshot {
 }
 
 impl ExportedSnapshot {
-    /// Whether it is that of a transaction with AS OF SYSTEM TIME, whose rows need the catalog of their time.
+    /// Whether the snapshot belongs to a transaction with AS OF SYSTEM TIME, whose rows need the catalog of their time.
     pub fn is_historical(&self) -> bool {
         self.catalog.as_ref().is_some_and(|catalog| catalog.latest.is_some())
     }
@@ -40,7 +40,7 @@ impl ExportedSnapshot {
 }
 
 impl Txn {
-    /// Makes a snapshot that of this REPEATABLE READ transaction, which must not have read any rows.
+    /// Adopts a snapshot in this REPEATABLE READ transaction, which must not have read any rows.
     pub fn import_snapshot(&mut self, snapshot: ExportedSnapshot) {
         (self.lease, self.clock_us, self.has_snapshot) = (snapshot.lease, snapshot.clock_us, true);
         (self.snapshot_catalog, self.snapshot_term) = (snapshot.catalog, snapshot.term);

@@ -1,5 +1,5 @@
-//! The temporary objects of a session. A transaction changes them as it changes any others, but its commit applies those changes to the
-//! session's memory in place of the log.
+//! The temporary objects of a session. A transaction changes them as it changes any others, but its commit applies those changes
+//! to the session's memory in place of the log.
 
 use super::Txn;
 use super::edits::own_version;
@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The rows of temporary tables that are not in files may fill the memory limit divided by this. No flush can free that memory for other writers.
+/// The rows of temporary tables that are not in files may use the memory limit divided by this. No flush can free that memory for
+/// other writers.
 const MEMORY_DIVISOR: usize = 4;
 
 /// The committed temporary objects of one session. Dropping it frees them.
@@ -36,7 +37,7 @@ struct Objects {
     edits: BTreeMap<Subject, CatalogEdit>,
     /// Its shards, each with the bytes of its rows in memory.
     shards: BTreeMap<ShardId, usize>,
-    /// The last committed catalog that was asked for, and the same with the objects.
+    /// The committed catalog that was last requested. `catalog` is the same catalog with the temporary objects.
     base: Arc<Catalog>,
     catalog: Arc<Catalog>,
 }
@@ -54,7 +55,7 @@ pub(super) struct TemporaryChanges {
 }
 
 impl TemporarySpace {
-    /// Whether the session has nothing but, perhaps, its empty schema.
+    /// Whether the session has no temporary objects, apart from an empty temporary schema.
     pub fn is_empty(&self) -> bool {
         self.objects.lock().as_ref().is_none_or(|it| it.edits.len() <= 1)
     }
@@ -181,7 +182,8 @@ impl Txn {
         }
     }
 
-    /// Separates the changes of temporary objects from the others. Everything that can fail for them happens here, before the commit.
+    /// Separates the changes of temporary objects from the others. Everything that can fail for them happens here, before the
+    /// commit.
     pub(super) fn take_temporary_changes(&mut self) -> Result<Option<TemporaryChanges>> {
         let keeps_rows = |shard| {
             self.catalog.owner_of(shard).is_some_and(|(_, table)| table.option(ON_COMMIT_OPTION).is_none())

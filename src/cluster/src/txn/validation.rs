@@ -48,7 +48,7 @@ impl Txn {
         self.footprint_for(table).is_some_and(|it| it.lock().reads.contains_key(&table.id))
     }
 
-    /// Records the `accepted` rows of a batch as written, and the rows that kept others out as read.
+    /// Records the `accepted` rows of a batch as written, and the existing rows with which others conflicted as read.
     pub(super) fn note_inserted(
         &self,
         table: &Table,
@@ -140,7 +140,8 @@ impl Txn {
     }
 }
 
-/// A validated commit on its way to the log. If it is dropped without an outcome, it counts as committed once it cannot take effect later.
+/// A validated commit on its way to the log. If it is dropped without an outcome, it counts as committed from the time when it
+/// can no longer take effect.
 struct PendingCommit {
     cluster: Arc<Cluster>,
     group: Arc<DataGroup>,

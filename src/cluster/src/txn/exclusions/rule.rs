@@ -1,4 +1,4 @@
-//! An exclusion constraint as it is checked: the keys of rows, and whether two keys conflict.
+//! The compiled form of an exclusion constraint, which computes the keys of rows and tests whether two keys conflict.
 
 use crate::keys::columns;
 use arrow::array::{Array, ArrayRef, AsArray};
@@ -75,7 +75,7 @@ impl Rule {
         self.inputs.columns.iter().map(|column| column.id).collect()
     }
 
-    /// These columns of whole rows.
+    /// Extracts the input columns from whole rows.
     pub(super) fn inputs_of(&self, rows: &RecordBatch) -> Result<RecordBatch> {
         let fields: Vec<_> = self.inputs.columns.iter().map(|column| column.field.clone()).collect();
         let values = columns(&self.layout, rows, &self.input_columns())?;

@@ -1,7 +1,7 @@
 //! Finds the stored rows that conflict with some keys of an exclusion constraint.
 //!
-//! If a set of ranges has an overlap, two that are adjacent in the order of their lower bounds overlap. The usual constraint therefore
-//! needs only the neighbours of each key in its index. Any other constraint reads the keys' whole groups.
+//! If a set of ranges has an overlap, two that are adjacent in the order of their lower bounds overlap. The usual constraint
+//! therefore needs only the neighbours of each key in its index. Any other constraint reads the keys' whole groups.
 
 use super::rule::{Key, Keys, Rule, Span};
 use crate::RowRef;
@@ -18,10 +18,10 @@ use quiver_storage::{
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// To look up the neighbours of a key takes as long as to scan so many rows.
+/// Looking up the neighbours of a key takes as long as scanning this many rows.
 const ROWS_PER_LOOKUP: u64 = 24;
 const SCAN_BATCH_ROWS: usize = 8_192;
-/// Above so many keys a search leaves the async thread.
+/// A search for more keys than this runs on a blocking thread.
 const INLINE_KEYS_MAX: usize = 256;
 
 /// A distinct key, and the rows that have been found for it.
@@ -78,7 +78,7 @@ impl Search {
         group[group.binary_search_by(|it| it.spans.cmp(&key.spans)).ok()?].rival
     }
 
-    /// Whether it can run on an async thread.
+    /// Whether the search is short enough to run on an async thread.
     pub(super) fn is_short(&self) -> bool {
         self.rule.keeps_rows_disjoint() && self.keys.rows.len() <= INLINE_KEYS_MAX
     }
@@ -103,8 +103,8 @@ impl Search {
         Ok(self)
     }
 
-    /// For each key, the row before it and the first two rows from it on. Returns `None` if the index cannot tell them, as for a key
-    /// that it holds only in part.
+    /// For each key, the row before it and the first two rows from it on. Returns `None` if the index cannot find them, as for a
+    /// key that it holds only in part.
     fn neighbours(&self, snapshot: &Snapshot) -> Result<Option<Vec<(RowId, Locator)>>> {
         let (rule, filter) = (&*self.rule, WithinConstraint::default());
         let range = rule.order.keys.get(rule.equal).map(|key| key.column);
@@ -199,8 +199,8 @@ impl Search {
     }
 }
 
-/// Tells indexes which rows matter, among them the constraint's own partial index. It passes every row that they name, because the
-/// search compares the rows itself.
+/// Tells indexes which rows matter, among them the constraint's own partial index. It passes every row that they name, because
+/// the search compares the rows itself.
 #[derive(Debug, Default)]
 struct WithinConstraint {
     columns: Vec<ColumnId>,
