@@ -86,8 +86,8 @@ pub struct RowRef {
 pub enum ConflictMode {
     /// Fail with 23505 and PostgreSQL's DETAIL line.
     Error,
-    /// Report conflicts on the named keys, or on all keys if the list is empty, and insert the other rows. Other keys still raise
-    /// 23505.
+    /// Report conflicts on the named keys, or on all keys if the list is empty, and insert the other rows.
+    /// A conflict on any other key still raises 23505.
     Report(Vec<IndexId>),
     /// As `Report`, for a statement that goes on to set a key of the existing rows. It also waits for FOR KEY SHARE.
     ReportToSetKey(Vec<IndexId>),
