@@ -1,5 +1,5 @@
-//! Exact answers that compare few vectors: bounds of scores, told by codes, leave out what cannot belong to the answer, and
-//! only the rest is compared in full. Knows neither how codes look nor where they lie.
+//! Exact searches that compare few full vectors. Bounds of the scores, computed from codes, exclude the rows that cannot be
+//! results, and only the rest are compared in full. Any kind of codes can supply the bounds.
 
 use crate::read_ahead::ReadAhead;
 use crate::rowset::positions;
@@ -7,21 +7,21 @@ use crate::scorer::RowScorer;
 use crate::{Metric, Neighbor, RowSet, SearchOutcome, Strategy, TopK, VectorColumn};
 use std::ops::Bound;
 
-/// Rows that are looked at together, while memory is asked for that the next ones need.
+/// The number of rows that are processed together while the codes of the next ones are prefetched.
 pub(crate) const BLOCK: usize = 16;
-/// Rows whose memory is asked for before the one that is looked at.
+/// Rows are prefetched this many ahead of the current one.
 const AHEAD: usize = 16;
 
-/// What codes tell of rows' scores for one query.
+/// Bounds of the rows' scores for one query, computed from their codes.
 pub(crate) trait Sketch {
-    /// Where a row's code is; `None` for a row that has none.
+    /// Returns the number of a row's code, or `None` if the row has none.
     fn code(&self, row: u32) -> Option<u32>;
-    /// Asks for the memory that `bounds` will read.
+    /// Prefetches the memory that `bounds` will read.
     fn prefetch(&self, code: u32);
-    /// Numbers that the score is surely not below and not above, as [`Metric::score`] computes it. `None` if even the lower
-    /// one is above `limit`.
+    /// Returns a lower and an upper bound of the score that [`Metric::score`] computes, or `None` if the lower bound is above
+    /// `limit`.
     fn bounds(&self, code: u32, limit: f64) -> Option<(f64, f64)>;
-    /// The lower of these numbers for up to [`BLOCK`] codes.
+    /// Writes the lower bounds for up to [`BLOCK`] codes.
     fn lowers(&self, codes: &[u32], lowers: &mut [f64; BLOCK]) {
         for (code, lower) in codes.iter().zip(lowers) {
             *lower = self.bounds(*code, f64::INFINITY).map_or(f64::NEG_INFINITY, |bounds| bounds.0);
@@ -71,8 +71,8 @@ fn sift(
     look_at(&filling, &mut look);
 }
 
-/// The `k` nearest of the allowed rows that are not NULL: what [`exact_search`](crate::exact_search) finds. What is farther than `rival` may be
-/// left out.
+/// Finds the `k` nearest allowed rows that are not NULL, with the same result as [`exact_search`](crate::exact_search). Rows that
+/// are farther than `rival` may be left out.
 pub(crate) fn pruned_outcome(
     sketch: &impl Sketch,
     vectors: &VectorColumn,
@@ -95,7 +95,7 @@ pub(crate) fn pruned_outcome(
         }
         let Some((lower, upper)) = sketch.bounds(code, limit) else { return };
         kept.push((lower, row));
-        // Rounded up, if it was rounded at all.
+        // The conversion to f32 may have rounded down.
         if uppers.push((upper as f32).next_up(), row) {
             limit = uppers.bound().map_or(rival, |bound| rival.min(bound.into()));
         }
@@ -157,19 +157,19 @@ pub(crate) fn within<S: Sketch>(
     found
 }
 
-/// A score that none inside the radius is above. Infinite if there is none.
+/// Returns an upper bound of the scores inside the radius, which is infinite if there is no such bound.
 fn score_limit(metric: Metric, radius: Bound<f64>) -> f64 {
     let (Bound::Included(radius) | Bound::Excluded(radius)) = radius else { return f64::INFINITY };
     if radius.is_nan() {
         return f64::INFINITY;
     }
-    // The root that SQL shows may round to the radius from a little above.
+    // The square root that SQL shows may round down to the radius from a slightly larger score.
     let score = if metric == Metric::L2 { radius.max(0.0).powi(2) * (1.0 + 1e-12) } else { radius };
-    // Beyond what an f32 holds every score is the same.
+    // Scores beyond the range of f32 cannot be told apart.
     if score < f64::from(f32::MAX) / 2.0 { score } else { f64::INFINITY }
 }
 
-/// Compared as PostgreSQL compares: NaN is equal to NaN and above all numbers.
+/// Compares as PostgreSQL does: NaN is equal to NaN and above all numbers.
 fn is_inside(distance: f64, radius: Bound<f64>) -> bool {
     match radius {
         Bound::Included(radius) => distance <= radius || radius.is_nan(),
@@ -190,8 +190,8 @@ pub(crate) fn allowed_rows<'a>(
     }))
 }
 
-/// Asks for each row's memory some rows before its turn: survivors of a filter lie too far apart for the CPU to
-/// see a pattern.
+/// Calls `look` for each row, and `ask` some rows earlier to prefetch it. The rows that pass a filter lie too far apart for the
+/// CPU to prefetch them by itself.
 pub(crate) fn for_each_ahead(
     mut rows: impl Iterator<Item = u32>,
     ask: impl Fn(u32),

@@ -1,5 +1,6 @@
-//! A mapped file that something else has made shorter, or of which the disk cannot read a page: the system sends SIGBUS to whoever touches the page,
-//! which would end the process. Here zeros take the place of what is missing, and the mapping remembers it: whoever has read asks afterwards.
+//! Handles SIGBUS in mapped files, so that a truncated file or an unreadable page does not end the process.
+//!
+//! The handler maps zeros over the missing pages and marks the mapping as damaged. Readers check that mark after reading.
 
 use parking_lot::Mutex;
 use std::ffi::{c_int, c_void};
@@ -10,10 +11,10 @@ use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicUsize, Ordering::SeqCst};
 
 type Handler = extern "C" fn(c_int, *mut libc::siginfo_t, *mut c_void);
 
-/// Where a mapping lies. Never freed, as the signal handler may look at any time, but used again.
+/// The address range of a mapping. Slots are reused but never freed, because the signal handler may read them at any time.
 #[derive(Debug, Default)]
 struct Slot {
-    /// 0: it is free.
+    /// The start address, or 0 if the slot is free.
     start: AtomicUsize,
     end: AtomicUsize,
     is_damaged: AtomicBool,
@@ -25,10 +26,10 @@ static FREE: Mutex<Vec<&'static Slot>> = Mutex::new(Vec::new());
 /// Threads that are in the signal handler.
 static HANDLING: AtomicUsize = AtomicUsize::new(0);
 static PAGE_BYTES: AtomicUsize = AtomicUsize::new(0);
-/// What was done about the signal before.
+/// The action for SIGBUS before this handler was installed.
 static PREVIOUS: AtomicPtr<libc::sigaction> = AtomicPtr::new(ptr::null_mut());
 
-/// A mapping of a file whose pages may fail to come. Drop it before the mapping.
+/// Registers a file mapping with the handler. It must be dropped before the mapping.
 #[derive(Debug)]
 pub(crate) struct Watched(&'static Slot);
 
@@ -54,7 +55,7 @@ impl Watched {
         Watched(slot)
     }
 
-    /// Whether a page of it could not be read.
+    /// Whether a page of the mapping could not be read.
     pub(crate) fn is_damaged(&self) -> bool {
         self.0.is_damaged.load(SeqCst)
     }
@@ -74,16 +75,16 @@ impl Drop for Watched {
 fn install() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {
-        // SAFETY: asks for a number.
+        // SAFETY: the call only returns a number.
         let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
         PAGE_BYTES.store(usize::try_from(page_bytes).unwrap_or(4096), SeqCst);
         let previous = Box::leak(Box::new(MaybeUninit::<libc::sigaction>::zeroed())).as_mut_ptr();
         // SAFETY: zeros are a valid action: no flags, an empty mask.
         let mut action: libc::sigaction = unsafe { MaybeUninit::zeroed().assume_init() };
         action.sa_sigaction = on_bus_error as *const () as usize;
-        // On the stack that each thread has for signals, as it may be a stack that has no room.
+        // The handler runs on the thread's alternate signal stack, because the fault may be a stack overflow.
         action.sa_flags = libc::SA_SIGINFO | libc::SA_ONSTACK;
-        // SAFETY: `previous` lives for ever, and is there for the handler before it is called.
+        // SAFETY: `previous` is never freed, and is published before the handler is installed.
         let is_set = unsafe {
             libc::sigaction(libc::SIGBUS, ptr::null(), previous);
             PREVIOUS.store(previous, SeqCst);
@@ -98,10 +99,10 @@ fn install() {
     });
 }
 
-/// Only what a signal handler may do: atomics and system calls.
+/// The signal handler. It uses only atomics and system calls, which are async-signal-safe.
 extern "C" fn on_bus_error(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_void) {
     HANDLING.fetch_add(1, SeqCst);
-    // SAFETY: the system hands over a valid description.
+    // SAFETY: the kernel passes a valid `siginfo_t`.
     let is_ours = put_zeros(unsafe { (*info).si_addr() } as usize);
     HANDLING.fetch_sub(1, SeqCst);
     if !is_ours {
@@ -109,7 +110,7 @@ extern "C" fn on_bus_error(signal: c_int, info: *mut libc::siginfo_t, context: *
     }
 }
 
-/// From the page at `address` to the end of its mapping, if it is one that is watched.
+/// Maps zeros from the page at `address` to the end of its mapping. Returns false if the mapping is not watched, or on failure.
 fn put_zeros(address: usize) -> bool {
     let page_bytes = PAGE_BYTES.load(SeqCst);
     let mut next = SLOTS.load(SeqCst);
@@ -120,7 +121,7 @@ fn put_zeros(address: usize) -> bool {
             slot.is_damaged.store(true, SeqCst);
             let page = address / page_bytes * page_bytes;
             let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED | libc::MAP_NORESERVE;
-            // SAFETY: takes the place of pages of a mapping that lives, since a thread is reading it, and is only read.
+            // SAFETY: this replaces pages of a read-only mapping, which is still alive because a thread is reading it.
             let zeros = unsafe { libc::mmap(page as *mut c_void, end - page, libc::PROT_READ, flags, -1, 0) };
             return zeros != libc::MAP_FAILED;
         }
@@ -129,13 +130,13 @@ fn put_zeros(address: usize) -> bool {
     false
 }
 
-/// To who was there before; by default the process ends when the same address is touched again.
+/// Forwards the signal to the previous handler. Without one, the process ends when the faulting access is retried.
 fn pass_on(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_void) {
-    // SAFETY: set once, before this handler was.
+    // SAFETY: `PREVIOUS` is set once, before this handler is installed.
     let previous = unsafe { &*PREVIOUS.load(SeqCst) };
     match previous.sa_sigaction {
         libc::SIG_DFL | libc::SIG_IGN => {
-            // SAFETY: sets what the system does.
+            // SAFETY: this only restores the default action.
             unsafe { libc::signal(signal, libc::SIG_DFL) };
         }
         handler if previous.sa_flags & libc::SA_SIGINFO != 0 => {
@@ -144,7 +145,7 @@ fn pass_on(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_void) {
             handler(signal, info, context);
         }
         handler => {
-            // SAFETY: a handler without it takes the number only.
+            // SAFETY: a handler without `SA_SIGINFO` takes only the signal number.
             let handler = unsafe { transmute::<usize, extern "C" fn(c_int)>(handler) };
             handler(signal);
         }

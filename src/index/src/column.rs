@@ -1,5 +1,5 @@
 //! The file of one segment's vector column: a presence bitmap and a matrix of f32, f16 or bits, read in place.
-//! Knows no index and no row ids; rows are positions.
+//! Rows are identified by their positions in the segment.
 //!
 //! ```text
 //! header 64 bytes | presence bitmap, padded to 64 | rows, padded to 64 | crc32c of each block | crc32c of those
@@ -16,14 +16,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 const MAGIC: [u8; 8] = *b"QVVECTOR";
-/// Columns of f32 have the version that all had when there was nothing else.
+/// Columns of f32 keep the first format version, which had no other element types.
 const VERSION_OF_F32: u32 = 1;
 const VERSION: u32 = 2;
 pub(crate) const HEADER_BYTES: usize = 64;
 pub(crate) const BLOCK_BYTES: usize = 64 * 1024;
 const ALIGN: usize = 64;
 
-/// Where the parts of a file of some shape lie.
+/// The offsets of the parts of a column file, which follow from its rows, dimensions and element type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Layout {
     pub(crate) rows: usize,
@@ -52,7 +52,7 @@ impl Layout {
     }
 }
 
-/// A vector column of one segment, opened.
+/// The opened vector column of one segment.
 #[derive(Debug, Clone)]
 pub struct VectorColumn {
     bytes: Mapped,
@@ -64,7 +64,7 @@ pub struct VectorColumn {
 }
 
 impl VectorColumn {
-    /// Whether all of what was read of it until now was there: see [`Mapped::is_whole`].
+    /// Whether all reads of the column so far have returned the file's true bytes; see [`Mapped::is_whole`].
     pub fn is_whole(&self) -> bool {
         self.bytes.is_whole()
     }
@@ -154,7 +154,7 @@ impl VectorColumn {
         }
     }
 
-    /// Reads everything and compares it with its checksums: once, when the file is new on this machine.
+    /// Reads the whole column and verifies its checksums. Call this once, when the file is new on this machine.
     pub fn verify(&self) -> Result<()> {
         if self.places.is_some() {
             return Ok(());
@@ -196,7 +196,7 @@ impl VectorColumn {
         self.layout.dim
     }
 
-    /// What its vectors are made of.
+    /// The element type of the vectors.
     pub fn element(&self) -> Element {
         self.layout.element
     }
@@ -206,7 +206,7 @@ impl VectorColumn {
         self.layout.file_bytes
     }
 
-    /// The vector of a row; `None` when it is NULL or there is no such row. `buffer` is for one that is not made of f32.
+    /// The vector of a row, or `None` if the row is NULL or does not exist. Elements other than f32 are converted into `buffer`.
     pub fn get<'a>(&'a self, row: u32, buffer: &'a mut Vec<f32>) -> Option<&'a [f32]> {
         self.is_present(row).then(|| self.widened(row, buffer))
     }
@@ -217,7 +217,8 @@ impl VectorColumn {
         row < self.rows() && self.presence_words()[row as usize / 64] >> (row % 64) & 1 == 1
     }
 
-    /// The row's numbers: zeros when it is NULL, nothing when there is no such row. `buffer` is for one that is not made of f32.
+    /// The vector of a row as f32. It is all zeros if the row is NULL, and empty if the row does not exist. Elements other than
+    /// f32 are converted into `buffer`.
     #[inline]
     pub fn widened<'a>(&'a self, row: u32, buffer: &'a mut Vec<f32>) -> &'a [f32] {
         match self.floats(row) {
@@ -229,13 +230,13 @@ impl VectorColumn {
         }
     }
 
-    /// The row's numbers where they lie, in a column of f32.
+    /// The vector of a row in place, or `None` if the elements are not f32.
     #[inline(always)]
     pub(crate) fn floats(&self, row: u32) -> Option<&[f32]> {
         (self.layout.element == Element::F32).then(|| as_numbers(self.row_bytes(row)).unwrap_or_default())
     }
 
-    /// The row's place in the file: zeros when it is NULL, nothing when there is no such row.
+    /// The stored bytes of a row. They are all zeros if the row is NULL, and empty if the row does not exist.
     #[inline(always)]
     pub(crate) fn row_bytes(&self, row: u32) -> &[u8] {
         if row as usize >= self.layout.rows {
@@ -277,7 +278,7 @@ fn encode_header(layout: &Layout, present: u32) -> [u8; HEADER_BYTES] {
     header
 }
 
-/// The layout of a column of `file_bytes` that begins so, and how many of its rows are not NULL.
+/// Decodes the header of a column file of `file_bytes` bytes. Returns the layout and the number of rows that are not NULL.
 pub(crate) fn decode_header(bytes: &[u8], file_bytes: usize) -> Result<(Layout, u32)> {
     let header =
         bytes.get(..HEADER_BYTES).ok_or_else(|| Error::corrupt("vector column: the file is truncated"))?;

@@ -1,23 +1,23 @@
-//! A vector column of which parts are read: where they lie, and how each is checked. Knows nobody who reads them.
+//! The byte ranges and checksums for reading parts of a vector column without the whole file. The caller does the reads.
 
 use crate::Element;
 use crate::column::{BLOCK_BYTES, HEADER_BYTES, Layout, decode_header};
 use quiver_base::{Error, Result};
 use std::ops::Range;
 
-/// Where the parts of a column's file lie, in bytes. Known before anything is read.
+/// The byte ranges of the parts of a column file, which are known before anything is read.
 #[derive(Clone, Copy, Debug)]
 pub struct ColumnParts {
     layout: Layout,
 }
 
 impl ColumnParts {
-    /// A column of so many rows (NULLs included) and dimensions.
+    /// Computes the ranges for a column with this number of rows (including NULLs) and dimensions.
     pub fn new(rows: u32, dim: u16, element: Element) -> ColumnParts {
         ColumnParts { layout: Layout::new(rows, dim, element) }
     }
 
-    /// What its vectors are made of.
+    /// The element type of the vectors.
     pub fn element(&self) -> Element {
         self.layout.element
     }
@@ -27,14 +27,14 @@ impl ColumnParts {
         self.layout.file_bytes as u64
     }
 
-    /// The vector of a row that exists.
+    /// The byte range of the vector of a row that exists.
     pub fn vector(&self, row: u32) -> Range<u64> {
         let bytes = self.layout.row_bytes;
         let start = self.layout.vectors + row as usize * bytes;
         start as u64..(start + bytes) as u64
     }
 
-    /// What [`ColumnHead::open`] takes.
+    /// The two byte ranges that [`ColumnHead::open`] needs.
     pub fn head(&self) -> [Range<u64>; 2] {
         let blocks = (self.layout.presence().end - HEADER_BYTES).div_ceil(BLOCK_BYTES);
         let end = self.layout.checksums.min(HEADER_BYTES + blocks * BLOCK_BYTES);
@@ -51,7 +51,7 @@ pub struct ColumnHead {
 }
 
 impl ColumnHead {
-    /// Checks and takes the two parts that [`ColumnParts::head`] names.
+    /// Verifies and decodes the contents of the two ranges of [`ColumnParts::head`].
     pub fn open(parts: ColumnParts, beginning: &[u8], table: &[u8]) -> Result<ColumnHead> {
         let (layout, present) = decode_header(beginning, parts.layout.file_bytes)?;
         let cut = || Error::corrupt("vector column: the file is truncated");
@@ -99,7 +99,7 @@ impl ColumnHead {
         Err(Error::corrupt(format!("vector column: checksum mismatch in block {block}")))
     }
 
-    /// Memory that it takes, in bytes.
+    /// The memory that the head takes, in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.presence.len() * 8 + self.checksums.len() * 4
     }

@@ -1,4 +1,4 @@
-//! How the numbers of a vector column are stored, and what they are worth. Knows no file.
+//! The element types of vector columns, and their conversion to and from f32.
 
 use crate::distance;
 use crate::mapped::{as_bytes, as_numbers};
@@ -17,7 +17,7 @@ static BITS: [[f32; 8]; 256] = {
     all
 };
 
-/// What a column's vectors are made of.
+/// The element type of a column's vectors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Element {
     /// f32, little-endian.
@@ -25,15 +25,15 @@ pub enum Element {
     F32,
     /// f16, little-endian.
     F16,
-    /// Zeros and ones, the first in the highest place of the first byte; zeros fill up the last byte.
+    /// Bits, beginning with the most significant bit of the first byte. The last byte is padded with zeros.
     Bit,
 }
 
 impl Element {
-    /// All there are.
+    /// All element types.
     pub const ALL: [Element; 3] = [Element::F32, Element::F16, Element::Bit];
 
-    /// Bytes of a vector of so many dimensions.
+    /// Returns the size in bytes of a vector with `dim` dimensions.
     pub fn row_bytes(self, dim: u16) -> usize {
         let dim = usize::from(dim);
         match self {
@@ -43,7 +43,7 @@ impl Element {
         }
     }
 
-    /// Appends a vector's bytes. Its numbers are taken for what the element can be: rounded to f16, and ones unless they are zero.
+    /// Appends a vector's bytes. For f16 its numbers are rounded, and for bits every number other than zero becomes a one.
     pub fn pack(self, vector: &[f32], out: &mut Vec<u8>) {
         match self {
             Element::F32 => out.extend_from_slice(as_bytes(vector)),
@@ -59,14 +59,14 @@ impl Element {
         }
     }
 
-    /// A vector's bytes alone; see [`Element::pack`].
+    /// Returns a vector's bytes; see [`Element::pack`].
     pub fn packed(self, vector: &[f32]) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.pack(vector, &mut bytes);
         bytes
     }
 
-    /// The vector of `dim` dimensions that these bytes are, in place of what `out` held.
+    /// Replaces the contents of `out` with the vector of `dim` dimensions that the bytes encode.
     pub fn widen(self, bytes: &[u8], dim: u16, out: &mut Vec<f32>) {
         out.clear();
         match self {
@@ -88,7 +88,7 @@ impl Element {
         }
     }
 
-    /// The number a file holds for it.
+    /// Returns the number that represents this type in a file.
     pub(crate) fn to_code(self) -> u8 {
         match self {
             Element::F32 => 0,
@@ -97,7 +97,7 @@ impl Element {
         }
     }
 
-    /// What a file's number stands for.
+    /// Returns the type that a number in a file represents.
     pub(crate) fn from_code(code: u8) -> Option<Element> {
         Element::ALL.into_iter().find(|element| element.to_code() == code)
     }

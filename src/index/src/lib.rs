@@ -1,5 +1,7 @@
-//! Vectors of one immutable segment: distance kernels, codes, the column file, the files of graphs and of lists, and the
-//! choice of how to search them. Also the BM25 index of its texts. Knows rows only as positions: no row ids, no SQL, no object store.
+//! The search indexes of one immutable segment: distance kernels, quantization, the vector column file, HNSW and IVFFlat indexes,
+//! the choice of a search strategy, and the BM25 index of texts.
+//!
+//! Rows are identified by their positions in the segment. The crate does not deal with row ids, SQL or the object store.
 
 pub mod bm25;
 mod bound_pruning;

@@ -1,5 +1,4 @@
-//! Bytes of an object as they lie, mapped from a file or held in memory, at an address that is a multiple of 64.
-//! Knows no format.
+//! The raw bytes of an object, mapped from a file or held in memory, at an address that is a multiple of 64.
 
 use crate::bus_errors::Watched;
 use crate::read_ahead::RecentMisses;
@@ -21,9 +20,9 @@ const PRELOAD_BYTES: usize = 32 << 20;
 
 /// Immutable bytes, 64-byte aligned; a clone shares them.
 ///
-/// A mapped file must not be changed while it is mapped. Objects are written once under a name that is never
-/// used again and deleting one leaves its mapping whole, so nothing in Quiver does. If something else makes the file shorter, or the disk fails,
-/// zeros are read where nothing is; [`Mapped::is_whole`] tells.
+/// A mapped file must not be changed while it is mapped. Quiver never does so: objects are written once under a name that is
+/// never reused, and deleting one leaves its mapping intact. If another program truncates the file, or the disk fails, the
+/// missing bytes read as zeros, and [`Mapped::is_whole`] returns false.
 #[derive(Clone)]
 pub struct Mapped {
     owner: Arc<Bytes>,
@@ -42,23 +41,23 @@ enum Bytes {
 }
 
 struct MappedFile {
-    // Dropped first.
+    // This field must be dropped before `map`.
     watched: Watched,
     map: Mmap,
-    /// The last byte that is not 0, and where it is. In the page that a file is cut in, what is missing reads as zeros without a signal: if something but
-    /// zeros is missing anywhere, this byte is.
+    /// The offset and the value of the last byte that is not 0. In the page in which a file is truncated, missing bytes read as
+    /// zeros without a signal. If a truncation has removed anything other than zeros, it has removed this byte too.
     last: Option<(usize, u8)>,
-    /// Whether a check has found other bytes than were written.
+    /// Whether a verification has found that the bytes differ from those that were written.
     is_marked: AtomicBool,
     misses: RecentMisses,
 }
 
 impl MappedFile {
     fn is_whole(&self) -> bool {
-        // What was read so far was read before the look.
+        // The caller's earlier reads must be ordered before this check.
         fence(Ordering::Acquire);
         let is_there = self.last.is_none_or(|(at, byte)| {
-            // SAFETY: a place in the mapping. The file may have changed since it was last looked at.
+            // SAFETY: the byte is within the mapping. The read is volatile because the file may have changed.
             let found = unsafe { ptr::from_ref(&self.map[at]).read_volatile() };
             found == byte
         });
@@ -100,7 +99,7 @@ impl Mapped {
         Ok(Mapped::of(Bytes::File(MappedFile { watched, map, last, is_marked, misses })))
     }
 
-    /// Whether all of what was read of it until now was there. If not, what was made of it is wrong.
+    /// Whether all reads so far have returned the file's true bytes. If not, any result computed from them is wrong.
     pub fn is_whole(&self) -> bool {
         match &*self.owner {
             Bytes::File(file) => file.is_whole(),
@@ -108,7 +107,7 @@ impl Mapped {
         }
     }
 
-    /// Makes [`Mapped::is_whole`] false for all who share the mapping of a file.
+    /// Makes [`Mapped::is_whole`] return false for every user of this file mapping.
     pub fn mark_damaged(&self) {
         if let Bytes::File(file) = &*self.owner {
             file.is_marked.store(true, Ordering::Relaxed);
@@ -220,7 +219,7 @@ impl AlignedBytes {
     }
 }
 
-/// Types every bit pattern of which is a value, so that bytes may be read as them.
+/// Types for which every bit pattern is a valid value, so that bytes may be reinterpreted as them.
 ///
 /// # Safety
 /// Implementors have no padding and no invalid bit patterns.

@@ -1,5 +1,4 @@
-//! The distances pgvector's hnsw knows, as scores to order by and as the numbers SQL shows.
-//! Knows nothing of files or graphs.
+//! The distance metrics of pgvector, as scores for ordering and as the values that SQL shows.
 
 use crate::distance;
 use serde::{Deserialize, Serialize};
@@ -22,18 +21,18 @@ pub enum Metric {
 }
 
 impl Metric {
-    /// A number that orders neighbours as the distance does, cheaper where that is possible: less is nearer.
+    /// Returns a score that orders neighbours as the distance does, but may be cheaper to compute. A lower score is nearer.
     pub fn score(self, a: &[f32], b: &[f32]) -> f32 {
         match self {
             Metric::L2 => distance::l2_squared(a, b),
             Metric::InnerProduct => -distance::dot(a, b),
-            // Taken to f64 before the subtraction: near zero a difference in f32 would keep no digits.
+            // The subtraction is done in f64, because in f32 a distance near zero would lose all its precision.
             Metric::Cosine | Metric::Jaccard => self.of_products(distance::dot_and_norms(a, b)) as f32,
             Metric::L1 => distance::l1(a, b),
         }
     }
 
-    /// What SQL shows for a score.
+    /// Converts a score to the distance that SQL shows.
     pub fn distance(self, score: f32) -> f64 {
         match self {
             Metric::L2 => f64::from(score).sqrt(),
@@ -43,8 +42,8 @@ impl Metric {
         }
     }
 
-    /// What SQL shows for two vectors: pgvector's arithmetic, which keeps more digits of a cosine than the
-    /// score does.
+    /// Returns the distance that SQL shows for two vectors. It uses pgvector's arithmetic, which keeps more digits of a cosine
+    /// than the score does.
     pub fn distance_between(self, a: &[f32], b: &[f32]) -> f64 {
         match self {
             Metric::Cosine | Metric::Jaccard => self.of_products(distance::dot_and_norms(a, b)),
@@ -62,7 +61,7 @@ impl Metric {
         (score, self.distance(score))
     }
 
-    /// A score that no vector is above whose distance, as SQL shows it, is not above this one.
+    /// Returns an upper bound of the scores of all vectors whose distance, as SQL shows it, is at most `distance`.
     pub fn score_bound(self, distance: f64) -> f32 {
         if distance.is_nan() {
             return f32::INFINITY;
@@ -80,12 +79,12 @@ impl Metric {
         }
     }
 
-    /// Nothing in common is as far as can be, even for two vectors without a one.
+    /// Returns the Jaccard distance from the sizes of the intersection and the union. It is 1 for disjoint sets, even empty ones.
     pub fn jaccard(both: f64, either: f64) -> f64 {
         if both == 0.0 { 1.0 } else { 1.0 - both / either }
     }
 
-    /// The number a file holds for this metric.
+    /// Returns the number that represents this metric in a file.
     pub(crate) fn to_code(self) -> u8 {
         match self {
             Metric::L2 => 1,
@@ -96,7 +95,7 @@ impl Metric {
         }
     }
 
-    /// The metric a file's number stands for.
+    /// Returns the metric that a number in a file represents.
     pub(crate) fn from_code(code: u8) -> Option<Metric> {
         Some(match code {
             1 => Metric::L2,

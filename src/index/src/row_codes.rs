@@ -1,34 +1,34 @@
-//! One-byte codes of rows that come a few at a time: each has a scale of its own, so that nothing has to be learned from others first. They
-//! say for certain that most rows are not among the nearest. Knows neither where the vectors lie nor who asks.
+//! One-byte codes for rows that are added incrementally. They give guaranteed bounds that exclude most rows from an exact search.
+//! Each row has its own scale, so no ranges have to be learned from other rows first.
 //!
-//! A row `v` is `scale * code + error` with codes from -127 to 127, a query `unit * rounded + rest`; so `v . q` is `scale * unit * (code . rounded)`,
-//! wrong by at most `|scale * code| * |rest| + |error| * |q|`. The high nibbles of codes are codes, too, with larger errors: they rule out most rows of
-//! most sets, and are looked at first.
+//! A row `v` is `scale * code + error` with codes from -127 to 127, and a query `q` is `unit * rounded + rest`. The product `v .
+//! q` is therefore `scale * unit * (code . rounded)`, with an error of at most `|scale * code| * |rest| + |error| * |q|`. The
+//! high nibbles form a coarser code with a larger error. They are read first, because they usually exclude most rows.
 
 use crate::{Metric, distance};
 use std::ops::Range;
 
-/// What is added to a code so that it is not negative.
+/// The offset that is added to a code to make it unsigned.
 pub(crate) const MIDDLE: u8 = 128;
-/// The farthest code from the middle.
+/// The largest absolute value of a code.
 const FARTHEST: f32 = 127.0;
-/// An upper half `h` stands for the middle of sixteen codes, which lies between two of them: `32 * h - UPPER_MIDDLE` steps from zero, each half as long as a
-/// code's.
+/// A high nibble `h` stands for the middle of sixteen codes, which lies between two of them. It is `32 * h - UPPER_MIDDLE` steps
+/// from zero, where a step is half of a code's step.
 const UPPER_STEP: f32 = 0.5;
 const UPPER_MIDDLE: i32 = 241;
-/// Squares of lengths between which sums of products keep their digits.
+/// The range of squared lengths in which sums of products neither overflow nor underflow.
 const SQUARES: Range<f32> = 1e-30..1e30;
 
-/// Sums that are kept apart while a row is rounded.
+/// The number of separate sums while a row is rounded.
 const LANES: usize = 8;
-/// Of so many numbers the squares of codes add up to whole numbers that each lane's f32 holds.
+/// For up to this many dimensions, the squares of the codes add up exactly in each lane's f32.
 const EXACT_NUMBERS: usize = LANES * 1024;
-/// Rows that are looked at together.
+/// The number of rows that are processed together.
 const BLOCK: usize = 32;
-/// More than what is lost by a dozen operations of f32, and by lengths that are rounded up, as a share of the largest number among them.
+/// A bound of the error from a dozen f32 operations and from lengths that are rounded up, relative to the largest operand.
 const LOST: f32 = 8e-6;
 
-/// Codes of rows of one dimension, by position.
+/// The codes of rows with the same number of dimensions, by position.
 #[derive(Clone, Debug)]
 pub struct RowCodes {
     dim: usize,
@@ -36,21 +36,22 @@ pub struct RowCodes {
     lower: Nibbles,
 }
 
-/// One half of each byte. In a byte of a plane are two dimensions, half a row apart, as [`distance::dot4_u4_i8`] has them.
+/// The high or the low nibbles of all codes. Each byte of a plane holds two dimensions that are half a row apart, as
+/// [`distance::dot4_u4_i8`] expects.
 #[derive(Clone, Debug, Default)]
 struct Nibbles {
     planes: Vec<u8>,
-    /// What is known by the high nibbles, or, of lower ones, by both together.
+    /// The measurements of the high nibbles alone or, in the struct of the low nibbles, of the whole codes.
     measures: Vec<Measures>,
 }
 
-/// What is known of one row. Nothing, if its error is infinite.
+/// The measurements of one row's code. An infinite error means that the code is unusable.
 #[derive(Clone, Copy, Debug)]
 struct Measures {
     scale: f32,
-    /// How long what the code stands for is, rounded up.
+    /// The length of the decoded vector, rounded up.
     length: f32,
-    /// How long the difference between it and the row is, rounded up.
+    /// The distance between the decoded and the original vector, rounded up.
     error: f32,
     /// One divided by the length of the row.
     inverse: f32,
@@ -81,7 +82,7 @@ impl Nibbles {
 }
 
 impl RowCodes {
-    /// None yet, of rows of so many dimensions.
+    /// Creates an empty set of codes for rows with `dim` dimensions.
     pub fn new(dim: usize) -> RowCodes {
         RowCodes { dim, upper: Nibbles::default(), lower: Nibbles::default() }
     }
@@ -91,22 +92,22 @@ impl RowCodes {
         self.dim
     }
 
-    /// Rows that have one.
+    /// The number of rows.
     pub fn len(&self) -> usize {
         self.upper.measures.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no rows.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Bytes for so many rows.
+    /// Returns the memory for the codes of `rows` rows, in bytes.
     pub fn bytes_of(dim: usize, rows: usize) -> usize {
         2 * rows * (dim.div_ceil(2) + size_of::<Measures>())
     }
 
-    /// Makes room for so many rows more.
+    /// Reserves space for `rows` more rows.
     pub fn reserve(&mut self, rows: usize) {
         for halves in [&mut self.upper, &mut self.lower] {
             halves.planes.reserve_exact(rows * self.dim.div_ceil(2));
@@ -114,7 +115,7 @@ impl RowCodes {
         }
     }
 
-    /// Adds a row. One of another dimension, or with numbers that are none, is ruled out by nothing.
+    /// Adds a row. A row with the wrong dimensions or with numbers that are not finite is never excluded.
     pub fn push(&mut self, vector: &[f32]) {
         let (start, len) = (self.upper.planes.len(), self.dim.div_ceil(2));
         self.upper.planes.resize(start + len, 0);
@@ -126,15 +127,15 @@ impl RowCodes {
         self.lower.measures.push(whole);
     }
 
-    /// Adds rows of others.
+    /// Appends a range of rows from other codes.
     pub fn extend(&mut self, other: &RowCodes, rows: Range<usize>) {
         let len = other.dim.div_ceil(2);
         self.upper.extend(&other.upper, rows.clone(), len);
         self.lower.extend(&other.lower, rows, len);
     }
 
-    /// Calls `look` with each of these rows that is not surely farther than a bound, a score as [`Metric::score`] computes it, which `look` gives
-    /// anew each time. Returns how many rows there were. Nothing is known of a row that has no code.
+    /// Calls `look` with each of `rows` that may be within a bound, which is a score as [`Metric::score`] computes it. `look`
+    /// returns the updated bound. A row without a code is never excluded. Returns the total number of rows.
     pub fn sift(
         &self,
         asked: &AskedCodes,
@@ -155,7 +156,7 @@ impl RowCodes {
                 }
             }
         };
-        // In its own loop an iterator is quicker than when it is asked for one at a time.
+        // Internal iteration is faster than calling `next` for each row.
         rows.for_each(|row| {
             block[count] = row;
             count += 1;
@@ -168,7 +169,8 @@ impl RowCodes {
         total
     }
 
-    /// Moves those of a block's rows to its front that their codes do not rule out, or the high nibbles of these, and says how many they are.
+    /// Moves the rows that the codes do not exclude to the front of the block, and returns their number. Unless `whole` is set,
+    /// only the high nibbles are read.
     fn left(&self, block: &mut [u32], asked: &AskedCodes, limit: &Limit, whole: bool) -> usize {
         let mut products = [[0.0; 4]; BLOCK / 4];
         for (products, rows) in products.iter_mut().zip(block.chunks(4)) {
@@ -192,11 +194,11 @@ impl RowCodes {
     }
 }
 
-/// Rounds a row into planes of upper and of low nibbles: what is known by the upper ones, and by both. `None` if sums of its numbers' products would
-/// have no digits.
+/// Rounds a row into the planes of its high and low nibbles. Returns the measurements of the high nibbles and of the whole code,
+/// or `None` if the row's squared length is out of range.
 fn encode(vector: &[f32], planes: (&mut [u8], &mut [u8])) -> Option<(Measures, Measures)> {
     let square = distance::dot(vector, vector);
-    // The largest of the numbers without their signs, by their bits: NaN and infinity are above all others.
+    // The largest absolute value is found by comparing bits, which puts NaN and infinity above all other numbers.
     let bits = vector.iter().map(|x| (x.to_bits() & i32::MAX as u32) as i32).fold(0, i32::max);
     let largest = f32::from_bits(bits as u32);
     if largest == 0.0 {
@@ -217,21 +219,21 @@ fn encode(vector: &[f32], planes: (&mut [u8], &mut [u8])) -> Option<(Measures, M
         (upper_lost, upper_length) = (upper_lost + block_lost, upper_length + block_length);
     }
     distance::split_halves(&codes, planes.0, planes.1);
-    // Of each difference so much may be lost where it is taken, and so much of the sum.
+    // Margins for the floating-point errors of each difference and of their sum.
     let rounding = 2e-5 * scale * (vector.len() as f32).sqrt();
     let error = (lost.sqrt() as f32 + rounding) * (1.0 + 3e-4);
     let long = |steps: f64, scale: f32| (steps.sqrt() * f64::from(scale)) as f32 * (1.0 + 1e-6);
     let whole = Measures { scale, length: long(length, scale), error, inverse: 1.0 / square.sqrt() };
     let upper_scale = scale * UPPER_STEP;
     let length = long(upper_length, upper_scale);
-    // From the row to its code, and on to what the high nibbles stand for.
+    // The error of the high nibbles is at most that of the code plus their distance from the code.
     let upper =
         Measures { scale: upper_scale, length, error: error + long(upper_lost, upper_scale), ..whole };
     Some((upper, whole))
 }
 
-/// Rounds a row to whole steps of a scale of its own, each code with 128 added: the scale, and how long what was lost is, about. `None` if sums of products
-/// with its numbers would have no digits.
+/// Rounds a row to multiples of its own scale, and adds 128 to each code. Returns the scale and the approximate length of the
+/// rounding error, or `None` if the row's squared length is out of range.
 pub(crate) fn round_row(vector: &[f32], codes: &mut [u8]) -> Option<(f32, f32)> {
     let largest = vector.iter().fold(0.0f32, |largest, x| largest.max(x.abs()));
     if !SQUARES.contains(&distance::dot(vector, vector)) {
@@ -244,7 +246,8 @@ pub(crate) fn round_row(vector: &[f32], codes: &mut [u8]) -> Option<(f32, f32)> 
     Some((scale, lost.sum::<f64>().sqrt() as f32))
 }
 
-/// Rounds some numbers: the square of what they lost, and that of the codes. In lanes and without a conversion, for compilers to use vectors.
+/// Rounds some numbers, and returns the squared lengths of the rounding error and of the codes. The loop uses lanes and avoids
+/// conversions, so that the compiler vectorises it.
 fn encode_block(numbers: &[f32], scale: f32, inverse: f32, codes: &mut [u8]) -> (f64, f64) {
     let (mut lost, mut length) = ([0.0f32; LANES], [0.0f32; LANES]);
     let mut eight = |numbers: &[f32; LANES]| {
@@ -267,7 +270,7 @@ fn encode_block(numbers: &[f32], scale: f32, inverse: f32, codes: &mut [u8]) -> 
     (sum(lost), sum(length))
 }
 
-/// What codes lose with their low nibbles, and how far from the middle the upper ones are: both squares, in steps of high nibbles.
+/// Returns the squared error from dropping the low nibbles and the squared length of the high nibbles, both in half steps.
 fn halve(codes: &[u8]) -> (f64, f64) {
     let square = |steps: i16| i32::from(steps) * i32::from(steps);
     let (mut lost, mut length) = (0, 0);
@@ -282,30 +285,30 @@ fn halve(codes: &[u8]) -> (f64, f64) {
 #[derive(Clone, Debug)]
 pub struct AskedCodes {
     metric: Metric,
-    /// An even number, with a zero behind the last where there is one too few.
+    /// The rounded query, padded with a zero to an even length.
     rounded: Vec<i8>,
-    /// All of them added up.
+    /// The sum of `rounded`.
     sum: i32,
     unit: f32,
-    /// How long the query is, and how long what its rounding lost, rounded up; one divided by the first.
+    /// The lengths of the query and of its rounding error, both rounded up, and the inverse of the query's length.
     length: f32,
     rest: f32,
     inverse: f32,
-    /// How much of itself, and of the product of both lengths, a sum may be wrong by that is added up in f32.
+    /// The maximum error of a sum in f32, relative to itself or, for an inner product, to the product of both lengths.
     relative: f32,
 }
 
-/// A score, made ready to be compared with codes.
+/// A bound of the score, prepared for comparison with codes.
 #[derive(Clone, Copy, Debug)]
 struct Limit {
     given: f32,
-    /// For L2: its root, a little larger.
+    /// For L2, the square root of the bound with a small margin.
     root: f32,
 }
 
 impl AskedCodes {
-    /// Rounds a query. `None` if codes say nothing of it: for metrics that do not follow from an inner product, and for numbers whose products
-    /// have no digits.
+    /// Rounds a query. Returns `None` if the codes cannot bound its scores, because the metric does not follow from an inner
+    /// product or the query's squared length is out of range.
     pub fn new(metric: Metric, query: &[f32]) -> Option<AskedCodes> {
         let square = distance::dot(query, query);
         let follows = matches!(metric, Metric::L2 | Metric::InnerProduct | Metric::Cosine);
@@ -330,21 +333,21 @@ impl AskedCodes {
             length: length.sqrt() as f32 * (1.0 + f32::EPSILON),
             rest: rest.sqrt() as f32 * (1.0 + f32::EPSILON),
             inverse: (1.0 / length.sqrt()) as f32,
-            // One after the other in at least sixteen lanes, as all kernels add.
+            // The error of a sum over at least sixteen lanes, which is how all kernels add.
             relative: (query.len() as f32 / 16.0 + 16.0) * f32::EPSILON,
         })
     }
 
-    /// A score that rows are to be compared with. That of NaN rules nothing out.
+    /// Prepares a bound of the score. A bound of NaN excludes nothing.
     fn limit(&self, given: f32) -> Limit {
-        // Not by `max`, which would take NaN for zero.
+        // `max` would turn NaN into zero.
         let square = if given < 0.0 { 0.0 } else { given };
         Limit { given, root: (square / (1.0 - self.relative)).sqrt() * (1.0 + LOST) }
     }
 
-    /// The product of a code and the rounded query, in steps of both, from what high nibbles have.
+    /// The product of a code's high nibbles and the rounded query, in steps of both.
     fn by_upper(&self, product: i32) -> f32 {
-        // Both are large together where there are many dimensions, their difference is not.
+        // With many dimensions both terms are large, so they are subtracted before the result is doubled.
         (2 * (16 * product - UPPER_MIDDLE / 2 * self.sum) - self.sum) as f32
     }
 
@@ -353,13 +356,13 @@ impl AskedCodes {
         (16 * upper + lower - i32::from(MIDDLE) * self.sum) as f32
     }
 
-    /// Whether a row's score is surely above the limit, from the product of its code and the rounded query. False also of whatever is not a
-    /// number.
+    /// Whether a row's score is certainly above the limit, given the product of its code and the rounded query. A NaN gives
+    /// false.
     #[inline(always)]
     fn is_beyond(&self, product: f32, row: &Measures, limit: &Limit) -> bool {
         let product = row.scale * self.unit * product;
         if self.metric == Metric::L2 {
-            // What the code stands for is this far at least; the row is that far, give or take the error.
+            // `coded` is a lower bound of the squared distance to the code. The row is within `error` of its code.
             let squares = row.length * row.length + self.length * self.length;
             let coded = squares * (1.0 - LOST) - 2.0 * (product + row.length * self.rest);
             let needed = limit.root + row.error;
@@ -494,7 +497,7 @@ mod tests {
         codes.extend(&rest, 20..50);
         assert_eq!((codes.len(), &codes.upper.planes), (50, &rest.upper.planes));
         assert_eq!(codes.lower.planes, rest.lower.planes);
-        // Of another dimension, and beyond the last.
+        // A row with the wrong dimensions, and rows that do not exist.
         codes.push(&[1.0]);
         let asked = AskedCodes::new(Metric::L2, &rows[0]).unwrap();
         for whole in [false, true] {

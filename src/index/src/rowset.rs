@@ -1,9 +1,9 @@
-//! A dense set of row positions of one segment: what a filter lets through. Knows nothing of how it was made.
+//! A dense bitmap of row positions in one segment, such as the rows that pass a filter.
 
 use roaring::RoaringBitmap;
 use std::ops::Range;
 
-/// Row positions below `rows()`, one bit each, with their count at hand.
+/// A set of row positions below `rows()`, with one bit for each and a cached count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowSet {
     words: Vec<u64>,
@@ -12,12 +12,12 @@ pub struct RowSet {
 }
 
 impl RowSet {
-    /// No row out of `rows`.
+    /// Creates an empty set for positions below `rows`.
     pub fn new(rows: u32) -> RowSet {
         RowSet { words: vec![0; (rows as usize).div_ceil(64)], rows, len: 0 }
     }
 
-    /// Every row out of `rows`.
+    /// Creates the set of all positions below `rows`.
     pub fn full(rows: u32) -> RowSet {
         let mut set = RowSet { words: vec![!0; (rows as usize).div_ceil(64)], rows, len: rows };
         set.clear_beyond();
@@ -31,7 +31,7 @@ impl RowSet {
         set
     }
 
-    /// The rows for which `keep` says so.
+    /// Creates the set of the rows for which `keep` returns true.
     pub fn from_fn(rows: u32, mut keep: impl FnMut(u32) -> bool) -> RowSet {
         let mut set = RowSet::new(rows);
         set.extend((0..rows).filter(|row| keep(*row)));
@@ -59,7 +59,7 @@ impl RowSet {
         }
     }
 
-    /// Takes a row out. Returns whether it was in.
+    /// Removes a row, and returns whether it was in the set.
     pub fn remove(&mut self, row: u32) -> bool {
         if !self.contains(row) {
             return false;
@@ -80,12 +80,12 @@ impl RowSet {
         self.len
     }
 
-    /// Whether no row is.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The bound of its positions: the segment's rows.
+    /// The exclusive upper bound of the positions, which is the segment's row count.
     pub fn rows(&self) -> u32 {
         self.rows
     }
@@ -100,12 +100,12 @@ impl RowSet {
         self.combine(other, |own, other| own | other);
     }
 
-    /// Takes out the rows of the other.
+    /// Removes the rows that are in the other set.
     pub fn and_not(&mut self, other: &RowSet) {
         self.combine(other, |own, other| own & !other);
     }
 
-    /// One of so many sets that have about as many of the rows each, one behind the other. `number` is below `count`.
+    /// Divides the set into `count` consecutive parts of about equal size, and returns the part `number`, which is below `count`.
     pub fn share(&self, number: u32, count: u32) -> RowSet {
         let bound = |number: u32| u64::from(self.len) * u64::from(number) / u64::from(count.max(1));
         let own = bound(number)..if number + 1 >= count { u64::MAX } else { bound(number + 1) };
@@ -141,7 +141,7 @@ impl RowSet {
         positions(self.words.iter().copied())
     }
 
-    /// 64 rows a word.
+    /// The bitmap, with 64 rows in each word.
     pub fn words(&self) -> &[u64] {
         &self.words
     }

@@ -1,4 +1,4 @@
-//! One query against the rows of a column, by the kernels of what these are made of.
+//! Scores the rows of a column against one query, with the kernels for the column's element type.
 
 use crate::distance::{self, prefetch};
 use crate::mapped::as_numbers;
@@ -6,18 +6,18 @@ use crate::{Element, Metric, VectorColumn};
 use std::borrow::Cow;
 use std::cell::RefCell;
 
-/// A query, made ready for the rows of a column.
+/// A query that is prepared for the rows of a column.
 #[derive(Debug)]
 pub struct RowScorer<'a> {
     vectors: &'a VectorColumn,
     metric: Metric,
     query: Cow<'a, [f32]>,
-    /// The query as rows of bits are, where they can be compared so.
+    /// The query packed as bits, if it can be compared with the rows in that form.
     bits: Option<Vec<u8>>,
 }
 
 thread_local! {
-    /// A row's numbers, for as long as it is compared.
+    /// A buffer for a row that is converted to f32 for a comparison.
     static ROW: RefCell<Vec<f32>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -33,7 +33,7 @@ impl<'a> RowScorer<'a> {
         RowScorer { vectors, metric, query, bits }
     }
 
-    /// A row as the query.
+    /// Prepares one of the column's rows as the query.
     pub(crate) fn of_row(vectors: &'a VectorColumn, metric: Metric, row: u32) -> RowScorer<'a> {
         match vectors.floats(row) {
             Some(query) => RowScorer::new(vectors, metric, query),
@@ -45,7 +45,7 @@ impl<'a> RowScorer<'a> {
         }
     }
 
-    /// [`Metric::score`] of a row: zeros where it is NULL.
+    /// Returns the [`Metric::score`] of a row. A NULL row counts as a vector of zeros.
     #[inline(always)]
     pub fn score(&self, row: u32) -> f32 {
         match self.vectors.floats(row) {
@@ -63,13 +63,13 @@ impl<'a> RowScorer<'a> {
         }
     }
 
-    /// The score and what SQL shows for it, with the arithmetic of f32.
+    /// Returns the score and the distance that SQL shows, both computed from the row as f32.
     #[inline]
     pub(crate) fn score_and_distance(&self, row: u32) -> (f32, f64) {
         self.widened(row, |vector| self.metric.score_and_distance(&self.query, vector))
     }
 
-    /// Asks for the memory that `score` will read.
+    /// Prefetches the memory that `score` will read.
     #[inline(always)]
     pub(crate) fn prefetch(&self, row: u32) {
         prefetch(self.vectors.row_bytes(row));
@@ -110,7 +110,7 @@ fn score_f16(metric: Metric, a: &[f32], b: &[u16]) -> f32 {
     }
 }
 
-/// Of zeros and ones, whose sums are whole numbers: the same as of f32.
+/// Scores two bit vectors. The sums are whole numbers, so the result is the same as for their f32 form.
 fn score_bits(metric: Metric, a: &[u8], b: &[u8]) -> f32 {
     match metric {
         Metric::Jaccard => {
@@ -139,7 +139,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever rows are made of, they are compared as the numbers that they are.
+        /// Rows of every element type get the same scores as their f32 form.
         #[test]
         fn scores_are_those_of_the_widened_rows(
             rows in (1usize..90).prop_flat_map(|dim| {

@@ -1,5 +1,5 @@
-//! How one segment is searched: exactly, through its index, or through its index with a filter; whichever is cheapest
-//! and never comes back short.
+//! The entry points for searching one segment: by an exact scan or through its index, with or without a filter. A search uses
+//! the cheapest strategy, and does not return fewer rows than it should.
 
 use crate::bound_pruning::{allowed_rows, for_each_ahead, within};
 use crate::scorer::RowScorer;
@@ -14,15 +14,15 @@ use std::ops::Bound;
 pub enum Strategy {
     /// Every allowed row was compared.
     Exact,
-    /// Codes of every allowed row were looked at, and the rows that these did not rule out were compared: exact too.
+    /// The code of every allowed row was read, and the rows that the codes did not exclude were compared. This is also exact.
     ExactByCodes,
-    /// The graph was walked.
+    /// The graph was traversed.
     Graph,
-    /// The graph was walked, and only allowed rows were kept.
+    /// The graph was traversed, and only allowed rows were kept.
     FilteredGraph,
-    /// The nearest lists were looked through.
+    /// The nearest lists were scanned.
     Lists,
-    /// Lists were looked through for allowed rows.
+    /// Lists were scanned for allowed rows.
     FilteredLists,
     /// Inverted lists were added up, which is exact.
     Inverted,
@@ -31,7 +31,7 @@ pub enum Strategy {
 }
 
 impl Strategy {
-    /// In the order of their numbers.
+    /// All strategies, in the order of their numbers.
     pub const ALL: [Strategy; 8] = [
         Strategy::Exact,
         Strategy::ExactByCodes,
@@ -59,7 +59,7 @@ impl fmt::Display for Strategy {
     }
 }
 
-/// The nearest rows of one segment and what finding them took.
+/// The nearest rows of one segment, and the cost of finding them.
 #[derive(Clone, Debug)]
 pub struct SearchOutcome {
     /// Ascending by score, then by row; scores are exact.
@@ -68,16 +68,16 @@ pub struct SearchOutcome {
     pub visited: u64,
     /// How they were found.
     pub strategy: Strategy,
-    /// What the strategy was chosen by, if there was a filter and a graph.
+    /// The cost estimates that decided the strategy, if there was a filter and a graph.
     pub expected: Option<Expected>,
 }
 
-/// What two ways of answering were expected to cost, in nodes of a graph compared with the query.
+/// The expected costs of the two strategies, in comparisons of a graph node with the query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expected {
-    /// Walking the graph among rows allowed at random.
+    /// The cost of a traversal, if the allowed rows are distributed at random.
     pub walk: u64,
-    /// Looking at every allowed row, by codes or without.
+    /// The cost of scanning every allowed row, with or without codes.
     pub exact: u64,
 }
 
@@ -138,7 +138,7 @@ pub fn exact_search(
     exact_outcome(vectors, metric, query, k, allowed).neighbors
 }
 
-/// [`exact_search`] of rows that have codes. What is farther than `rival` may be left out.
+/// As [`exact_search`], for rows that have codes. Rows that are farther than `rival` may be left out.
 pub fn sifted_search(
     vectors: &VectorColumn,
     (codes, asked): (&RowCodes, &AskedCodes),

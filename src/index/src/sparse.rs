@@ -1,5 +1,5 @@
-//! Inverted lists of one segment's sparse vectors: for every place that some vector has a value at, the rows that do. A search adds
-//! up what its own places have in common with each row, so that its answers are exact.
+//! The inverted index of one segment's sparse vectors. For each dimension (a *place*), it lists the rows that have a value there.
+//! A search accumulates the lists of the query's dimensions, so its results are exact.
 //!
 //! ```text
 //! header 64 bytes | places, u32 | starts, (places + 1) u64 | rows, u32 | values, f32 | squares, f64 a row | sums, f64 a row | presence
@@ -22,16 +22,16 @@ pub(crate) use file::is_sparse_file;
 /// A sparse vector: places in ascending order, from zero, and the values there.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SparseVector {
-    /// Dimensions.
+    /// The number of dimensions.
     pub dim: u32,
-    /// Places.
+    /// The zero-based indexes of the dimensions that have a value.
     pub places: Vec<u32>,
-    /// Values, one a place.
+    /// The value at each of the places.
     pub values: Vec<f32>,
 }
 
 impl SparseVector {
-    /// The metric's score of two vectors, as [`Metric::score`] has it.
+    /// Returns the score of two vectors, as [`Metric::score`] defines it.
     pub fn score(&self, metric: Metric, other: &SparseVector) -> f64 {
         let mut scorer = Scorer::new(metric, self);
         let mut at = 0;
@@ -67,7 +67,7 @@ pub struct SparseBuilder {
 }
 
 impl SparseBuilder {
-    /// Nothing yet.
+    /// Creates an empty builder.
     pub fn new(budget: &Arc<MemoryBudget>) -> SparseBuilder {
         SparseBuilder {
             postings: Vec::new(),
@@ -80,7 +80,7 @@ impl SparseBuilder {
         }
     }
 
-    /// The next row; `None` is NULL. Memory is reserved first: 53200 if there is none.
+    /// Adds the next row, with `None` for NULL. Fails with 53200 if memory cannot be reserved.
     pub fn push(&mut self, vector: Option<(&[u32], &[f32])>) -> Result<()> {
         let row = u32::try_from(self.squares.len())
             .map_err(|_| Error::internal("too many rows for one segment"))?;
@@ -128,7 +128,7 @@ impl SparseBuilder {
     }
 }
 
-/// A file of inverted lists, opened.
+/// An opened file of inverted lists.
 #[derive(Clone, Debug)]
 pub struct SparseIndex {
     file: SparseFile,
@@ -140,7 +140,7 @@ impl SparseIndex {
         Ok(SparseIndex { file: SparseFile::open(bytes)? })
     }
 
-    /// Reads everything, compares it with its checksums and checks that every row exists.
+    /// Reads the whole file, verifies its checksums and checks that every listed row exists.
     pub fn verify(&self) -> Result<()> {
         self.file.verify()
     }
@@ -200,7 +200,7 @@ fn search_lists<'a>(
         let (rows, values) = list(*place).unwrap_or_default();
         visited += rows.len() as u64;
         for (row, value) in rows.iter().zip(values) {
-            // A row beyond the end is one of a damaged file.
+            // Only a damaged file has a row beyond the end.
             if let Some(met) = met.get_mut(*row as usize) {
                 *met += scorer.common(*own, *value);
             }

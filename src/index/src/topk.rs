@@ -1,4 +1,4 @@
-//! The best k of a stream of scores. Knows nothing of where they come from.
+//! Selects the best k of a stream of scores.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -52,12 +52,12 @@ pub struct TopK<I = u32> {
 }
 
 impl<I: Ord + Copy> TopK<I> {
-    /// Room for `k`. Memory grows with what is pushed, not with `k`.
+    /// Creates an empty selection of up to `k` entries. Memory grows with the pushed entries, not with `k`.
     pub fn new(k: usize) -> TopK<I> {
         TopK { k, worst_first: BinaryHeap::with_capacity(k.min(1024)) }
     }
 
-    /// Offers one; returns whether it is among the best so far.
+    /// Offers an entry, and returns whether it is among the best so far.
     #[inline]
     pub fn push(&mut self, score: f32, id: I) -> bool {
         let entry = Entry { score, id };
@@ -74,17 +74,17 @@ impl<I: Ord + Copy> TopK<I> {
         }
     }
 
-    /// The score that a newcomer has to beat, once there are k.
+    /// The score that a new entry has to beat, once there are k entries.
     pub fn bound(&self) -> Option<f32> {
         if self.worst_first.len() < self.k { None } else { self.worst_first.peek().map(|worst| worst.score) }
     }
 
-    /// How many are kept.
+    /// The number of kept entries.
     pub fn len(&self) -> usize {
         self.worst_first.len()
     }
 
-    /// Whether none is kept.
+    /// Whether no entry is kept.
     pub fn is_empty(&self) -> bool {
         self.worst_first.is_empty()
     }

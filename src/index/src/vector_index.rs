@@ -1,4 +1,4 @@
-//! An index over one segment's vectors, of whichever kind: how it is declared, built, opened and searched.
+//! The common interface for declaring, building, opening and searching any kind of vector index of one segment.
 
 use crate::ivf::is_list_file;
 use crate::maxsim::is_maxsim_file;
@@ -15,14 +15,14 @@ use std::io::Write;
 /// A kind of index with its build parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum VectorIndexKind {
-    /// A graph.
+    /// An HNSW graph.
     Hnsw(HnswParams),
-    /// Lists.
+    /// IVFFlat lists.
     IvfFlat(IvfParams),
 }
 
 impl VectorIndexKind {
-    /// Whether most of what a search compares are codes, if there is no reason against it in the vectors.
+    /// Whether searches mostly compare codes instead of full vectors, provided that the vectors are suitable for codes.
     pub fn has_codes(self) -> bool {
         match self {
             VectorIndexKind::Hnsw(params) => params.quantization != Quantization::None,
@@ -31,23 +31,24 @@ impl VectorIndexKind {
     }
 }
 
-/// How hard a search looks.
+/// The settings that trade a search's speed for its recall.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Effort {
-    /// Candidates that the walk of a graph keeps.
+    /// The number of candidates that a graph traversal keeps.
     pub ef: usize,
-    /// Lists that are looked through.
+    /// The number of IVFFlat lists to scan.
     pub probes: usize,
-    /// What other segments have, if that is as many rows as are wanted.
+    /// The bound from other segments, if they have already yielded k rows.
     pub rival: Option<Rival>,
 }
 
-/// What has been found in other segments: nothing farther is wanted of this one, and the walk of a graph ends sooner.
+/// The bound from the results of other segments. Farther rows are not needed, so a graph traversal can end sooner.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rival {
-    /// A score that none of it is above.
+    /// An upper bound of the scores of those results.
     pub score: f32,
-    /// The share of a walk's candidates that are looked from even if they are farther, as nearer ones may be behind them.
+    /// The share of a traversal's candidates that are expanded even if they are farther, because nearer nodes may lie behind
+    /// them.
     pub looked_from: f64,
     /// The number of rows that have passed the filter in those segments, or 0 if it is unknown.
     pub rows_passed: u64,
@@ -57,21 +58,21 @@ pub struct Rival {
 }
 
 impl Effort {
-    /// Has every row considered, by its code where that bounds its distance.
+    /// Considers every row, by its code where that bounds its distance.
     pub const EXHAUSTIVE: Effort = Effort { ef: u32::MAX as usize, probes: u32::MAX as usize, rival: None };
 
-    /// So many candidates and lists, and no other segments.
+    /// Returns an effort with these numbers of candidates and lists, and no bound from other segments.
     pub fn new(ef: usize, probes: usize) -> Effort {
         Effort { ef, probes, rival: None }
     }
 }
 
-/// An index file, opened.
+/// An opened index file.
 #[derive(Clone, Debug)]
 pub enum VectorIndex {
-    /// A graph.
+    /// An HNSW graph.
     Hnsw(HnswGraph),
-    /// Lists.
+    /// IVFFlat lists.
     IvfFlat(IvfIndex),
     /// Inverted lists of sparse vectors.
     Sparse(SparseIndex),
@@ -109,7 +110,7 @@ impl VectorIndex {
         Ok(VectorIndex::Hnsw(HnswGraph::open(bytes)?))
     }
 
-    /// Reads everything and compares it with its checksums.
+    /// Reads the whole file and verifies its checksums.
     pub fn verify(&self) -> Result<()> {
         match self {
             VectorIndex::Hnsw(graph) => graph.verify(),
@@ -119,7 +120,7 @@ impl VectorIndex {
         }
     }
 
-    /// The metric it was built for; `None` for inverted lists, which serve all.
+    /// The metric that the index was built for, or `None` for a sparse index, which serves all metrics.
     pub fn metric(&self) -> Option<Metric> {
         match self {
             VectorIndex::Hnsw(graph) => Some(graph.metric()),
@@ -129,7 +130,7 @@ impl VectorIndex {
         }
     }
 
-    /// Rows of the segment it was built over, NULLs included.
+    /// The number of rows in the index's segment, including NULLs.
     pub fn rows(&self) -> u32 {
         match self {
             VectorIndex::Hnsw(graph) => graph.rows(),
@@ -139,8 +140,8 @@ impl VectorIndex {
         }
     }
 
-    /// If a search among the allowed rows of these vectors is going to look at each of them: what its rows take in nanoseconds, and what it
-    /// was weighed against. Such a search may be done in pieces, each among some of the rows.
+    /// If a search would scan all allowed rows, returns the expected time of the scan in nanoseconds, and the cost estimates that
+    /// chose it. Such a search can be split into pieces that each scan some of the rows.
     pub fn exact_cost(
         &self,
         vectors: &VectorColumn,
@@ -154,8 +155,8 @@ impl VectorIndex {
         }
     }
 
-    /// Finds the `k` nearest of the allowed rows; see [`search_segment`](crate::search_segment). Dense vectors are never in
-    /// inverted lists: with those the answer is exact.
+    /// Finds the `k` nearest of the allowed rows; see [`search_segment`](crate::search_segment). Sparse and MaxSim indexes do not
+    /// cover these dense vectors, so with those the search is an exact scan.
     pub(crate) fn search(
         &self,
         metric: Metric,

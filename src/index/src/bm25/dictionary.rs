@@ -52,7 +52,7 @@ impl PageWriter {
     }
 }
 
-/// What the dictionary says of a term.
+/// The dictionary entry of a term.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
     /// How many rows contain the term, dead ones included.

@@ -82,7 +82,7 @@ impl<'a> Input<'a> {
         Err(damaged("a number is too long"))
     }
 
-    /// Reads what [`put_posting`] wrote.
+    /// Reads a posting that [`put_posting`] wrote.
     #[inline]
     pub(super) fn posting(&mut self) -> Result<(u32, u32)> {
         let first = self.varint()?;

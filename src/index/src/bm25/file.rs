@@ -115,7 +115,7 @@ impl Bm25Index {
         self.lengths().get(row).is_some()
     }
 
-    /// Whether everything that was read of the file so far was there; see [`Mapped::is_whole`].
+    /// Whether all reads so far have returned the file's true bytes; see [`Mapped::is_whole`].
     pub fn is_whole(&self) -> bool {
         self.bytes.is_whole()
     }
@@ -177,7 +177,7 @@ impl Bm25Index {
     }
 }
 
-/// The places and the first terms of the dictionary pages.
+/// The offsets and the first terms of the dictionary pages.
 pub(super) struct PageDirectory<'a> {
     pub(super) entries: &'a [u8],
     pub(super) first_terms: &'a [u8],

@@ -42,7 +42,7 @@ pub(super) fn encode(postings: impl Iterator<Item = (u32, u32)>, average_length:
     bytes
 }
 
-/// A penalty that no posting of the block is below.
+/// Returns a lower bound of the penalties of the block's postings.
 #[inline]
 pub(super) fn least_penalty(impacts: &[u8], formula: &Formula) -> f64 {
     if impacts.first() == Some(&FREQUENCY_MAX) {

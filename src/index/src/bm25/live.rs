@@ -30,7 +30,7 @@ pub(super) struct LiveCounts {
     documents: i64,
     total_length: i64,
     log: Vec<Change>,
-    /// The position of the log's first change among all that there have been.
+    /// The position of the log's first change, counted over all changes so far.
     log_start: u64,
     /// By the offset of a term's postings: the visible rows that contained it at a position of the log.
     terms: HashMap<u64, (i64, u64)>,
@@ -41,7 +41,7 @@ impl LiveCounts {
         self.log_start + self.log.len() as u64
     }
 
-    /// Makes the counts those of another set.
+    /// Updates the counts for another set of visible rows.
     fn switch_to(&mut self, index: &Bm25Index, visible: &Arc<RowSet>) {
         let before =
             self.visible.replace(visible.clone()).unwrap_or_else(|| Arc::new(RowSet::full(index.rows())));
@@ -106,7 +106,7 @@ impl Bm25Index {
                 None => count_visible(&entry.postings()?, visible)?,
             };
             *frequency = count.max(0) as u64;
-            // What a damaged file gave is not kept.
+            // A count from a damaged file is not cached.
             let is_worth_keeping = !is_current && entry.count as usize >= BLOCK && self.is_whole();
             if let Some(offset) = entry.offset.filter(|_| is_worth_keeping) {
                 self.live.lock().remember(offset, count, position);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// The position of a row that a merge leaves out.
 pub const NO_ROW: u32 = u32::MAX;
-/// A merge asks whether it is to stop after this many terms and postings.
+/// A merge checks for cancellation after this many terms and postings.
 const STEPS_PER_CHECK: usize = 1 << 16;
 
 /// A file whose rows go into a new one.

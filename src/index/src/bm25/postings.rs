@@ -102,7 +102,7 @@ impl<'a> Postings<'a> {
         (self.count as usize).div_ceil(BLOCK)
     }
 
-    /// A row that no posting of the block is above.
+    /// An upper bound of the rows in a block.
     #[inline]
     pub(super) fn last_row(&self, block: usize) -> u32 {
         self.last_rows.get(block).map_or(u32::MAX, |row| u32::from_le_bytes(*row))

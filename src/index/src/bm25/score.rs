@@ -82,7 +82,8 @@ impl QueryTerms {
     }
 }
 
-/// What a query's weights depend on. All are integers, so their sum does not depend on how rows are divided into segments.
+/// The statistics that determine a query's weights. They are integers, so their sums do not depend on how rows are divided into
+/// segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statistics {
     /// The number of texts that are not NULL.

@@ -1,4 +1,4 @@
-//! From a vector column to a graph file: which rows are linked, how they are encoded, and the writing.
+//! Builds a graph file from a vector column: selects the rows, links and encodes them, and writes the file.
 
 use super::calibrate::widths;
 use super::codes::{Codes, Form};
@@ -21,9 +21,9 @@ use quiver_base::{Error, Reservation, Result, SqlState};
 use std::cell::LazyCell;
 use std::io::Write;
 
-/// Vectors whose lengths are compared, about.
+/// The approximate number of vectors that are sampled to test whether all have the same length.
 const LENGTHS_ASKED: usize = 1000;
-/// How many times the square of the shortest of them the longest one's may be: normalised vectors of halves are not quite of one length.
+/// Lengths count as equal up to this ratio of their squares, because normalised half-precision vectors differ slightly.
 const SAME_LENGTH: f32 = 1.01;
 
 /// Insertion is more precise with a second code of each node, rounded as a query. It has those if the build then takes at most this share of the
@@ -32,14 +32,14 @@ const TWO_CODES_SHARE: usize = 3;
 /// The memory for a node besides its code and its lowest level: the terms and errors of the code, upper levels, row numbers and marks.
 const NODE_BYTES: usize = 72;
 
-/// What to build a graph over, and how.
+/// The data and the parameters of a build.
 pub(super) struct Input<'a> {
     pub(super) vectors: &'a VectorColumn,
     pub(super) metric: Metric,
     pub(super) params: HnswParams,
-    /// Rows to link; all if it is not given.
+    /// The rows to link, or `None` for all rows.
     pub(super) only: Option<&'a RowSet>,
-    /// Graphs to go on from; the links of the first are kept.
+    /// Earlier graphs to reuse. The links of the first one are kept.
     pub(super) earlier: &'a [Earlier<'a>],
 }
 
@@ -50,7 +50,7 @@ pub(super) fn build(input: &Input<'_>, control: &BuildControl, out: &mut dyn Wri
         return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many rows for one hnsw graph"));
     }
     let codes = params.quantization.codes(metric, vectors.dim(), vectors.element());
-    // Coarser codes make worse links, and whole vectors slower ones: whatever is kept, nodes are linked by one-byte codes, or by bits.
+    // Coarser codes give worse links, and full vectors are slower. Linking therefore ignores the `quantization` option.
     let linked_by = match codes {
         CodeKind::Scalar8 => CodeKind::Scalar8,
         _ => Quantization::Auto.codes(metric, vectors.dim(), vectors.element()),
@@ -91,7 +91,7 @@ pub(super) fn build(input: &Input<'_>, control: &BuildControl, out: &mut dyn Wri
         }
     };
     header.level_counts.clone_from(&graph.level_counts);
-    // Distances by coarser codes err by more than a stopping rule is away; how much longer walks over them are is measured without one.
+    // The error of RaBitQ codes exceeds the margin of a stopping rule, so their beam widths are measured without one.
     header.growth = if let CodeKind::Rabitq(_) = codes { 0.0 } else { around.growth };
     header.widths = [around.width; 3];
     let mut scalar = scalar.filter(|_| codes == CodeKind::Scalar8);
@@ -186,7 +186,7 @@ fn reserve_spare(bytes: usize, control: &BuildControl) -> Option<Reservation> {
     control.memory.try_reserve("Building an hnsw index", bytes).ok()
 }
 
-/// Encodes all nodes, and finds out how much longer walks over these codes have to be. Returns the codes and their origin.
+/// Encodes all nodes, and measures how much wider a beam over these codes has to be. Returns the codes and their origin.
 fn encode_by_rabitq(
     header: &mut Header,
     bits: u8,
@@ -249,7 +249,7 @@ fn check(
     Ok(Some(surroundings(&links, header.length, |from| Seen { distances: exact, from })))
 }
 
-/// The squared length of vectors that all have the same, as normalised ones do; 0 if they differ. Some of them are asked.
+/// Returns the squared length that a sample of the vectors has in common, as normalised vectors do, or 0 if the lengths differ.
 fn common_length(vectors: &VectorColumn, rows: &[u32], sample: usize) -> f32 {
     let mut buffer = Vec::new();
     let asked = rows.iter().step_by(rows.len().div_ceil(sample).max(1));
@@ -271,7 +271,7 @@ fn memory_bytes(input: &Input<'_>, linked_by: CodeKind) -> usize {
         Quantization::Rabitq(bits) => stride(vectors.dim(), bits),
         _ => 0,
     };
-    // Those that are kept are made when those for linking are gone.
+    // The stored codes are made after the codes for linking have been freed.
     let code = match linked_by {
         CodeKind::Scalar8 => scalar_stride(vectors.dim()).max(kept),
         _ => kept,

@@ -1,28 +1,28 @@
-//! How much longer a walk over coarse codes has to be to find what one over the vectors finds: tried out on some of the
-//! graph's own nodes, once, when it is built. Knows no file.
+//! Measures how much wider a beam over coarse codes has to be to match the recall of one over full vectors. The build does this
+//! once, with a sample of the graph's own nodes as queries.
 
 use super::scorers::Scorer;
 use super::scratch::Scratch;
 use super::walk::{Candidate, Ending, FrozenLinks, beam};
 use std::collections::HashSet;
 
-/// Nodes that are asked for their neighbours.
+/// The number of nodes that serve as queries.
 const SAMPLE: u32 = 200;
-/// The beam whose findings are taken for the truth.
+/// The size of the beam whose results serve as the ground truth.
 const TRUTH_EF: usize = 256;
-/// Neighbours that are asked for, and candidates over the vectors themselves to find them. Few candidates need a wider beam,
-/// in proportion, than many; and one that is hardly longer than what is asked for must not lose any of it.
+/// The measured pairs of k and `ef`, where `ef` is for full vectors. A small beam needs a larger factor than a large one, and a
+/// beam that is barely larger than k cannot afford to lose any result.
 const MEASURED: [(usize, usize); 3] = [(10, 24), (10, 96), (80, 96)];
-/// Widths that are tried, ascending; the last is taken if none is enough.
+/// The widths to try, in ascending order. The last one is used if none is enough.
 const WIDTHS: [f32; 12] = [1.0, 1.2, 1.4, 1.7, 2.0, 2.5, 3.0, 4.0, 5.0, 6.5, 8.0, 12.0];
-/// What the width found is multiplied by: the sample is easier than queries that are no nodes, and small.
+/// A safety factor for the measured width, because the sample is small and nodes are easier queries than other vectors.
 const MARGIN: f32 = 1.1;
 
-/// How much wider beams over codes have to be.
+/// The factors by which beams over codes have to be wider.
 pub(super) type Widths = [f32; MEASURED.len()];
 
-/// By how much to multiply the number of candidates at each of [`MEASURED`]. `full` and `coded` score all nodes as seen from
-/// one.
+/// Returns the factor for the number of candidates at each of [`MEASURED`]. `full` and `coded` return a scorer that has the given
+/// node as its query.
 pub(super) fn widths<F: Scorer, C: Scorer>(
     links: &FrozenLinks<'_>,
     entry: u32,
@@ -39,7 +39,7 @@ pub(super) fn widths<F: Scorer, C: Scorer>(
     let asked: Vec<(u32, Vec<u32>)> = sample
         .map(|node| {
             let nearest = beam(links, &full(node), &[entry], TRUTH_EF, Ending::LAST, &mut scratch).iter();
-            // Itself is found by any walk.
+            // Any traversal finds the node itself, so it does not count.
             (node, nearest.map(|found| found.point()).filter(|found| *found != node).collect())
         })
         .collect();
@@ -66,8 +66,8 @@ pub(super) fn widths<F: Scorer, C: Scorer>(
     })
 }
 
-/// The candidates to keep over codes for `ef` over vectors, to find `k`: between the measured ones, widths go with the
-/// logarithm.
+/// Returns the number of candidates over codes that matches `ef` over full vectors in a search for `k` rows. Between the measured
+/// points, the width is interpolated by the logarithm of `ef`.
 pub(super) fn widened(k: usize, ef: usize, widths: Widths) -> usize {
     let [few, many, most] = widths;
     let logarithm = |ef: usize| (ef.max(1) as f32).ln();

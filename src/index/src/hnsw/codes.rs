@@ -1,51 +1,51 @@
-//! One-byte codes of vectors, and the products of a rounded query with them. Knows no graph.
+//! Scalar quantization: encodes vectors with one byte a dimension, and scores the codes against a rounded query.
 //!
 //! A code stands for `low[d] + step[d] * code`. A query is rounded to i8 after its dimensions are multiplied
 //! by the steps, so that one integer inner product gives `query · vector` for every metric but L1, which needs
-//! one step for all dimensions. For L2 vectors and queries are first moved to the middle of the ranges, which changes no distance: far from there
-//! rounding and sums would take what tells near rows apart.
+//! one step for all dimensions. For L2, vectors and queries are first centred on the middle of the ranges. That changes no
+//! distance, and keeps a large common offset from drowning the differences between near rows in rounding errors.
 
 use crate::distance::{self, prefetch_at};
 use crate::{Metric, VectorColumn};
 
-/// Rows looked at to find the range of each dimension.
+/// The number of rows that are sampled to find the range of each dimension.
 const SAMPLE_ROWS: usize = 2_000;
 /// Beyond this share of the sample at either end, values may be clipped.
 const TAIL_SHARE: f64 = 0.005;
-/// Where codes count from when a query's rounding is weighed: the middle of a byte.
+/// The middle of a byte. The effect of rounding a query is computed relative to this code.
 pub(super) const MIDDLE: f64 = 127.5;
 
 /// The range of every dimension.
 #[derive(Clone, Debug)]
 pub(super) struct Quantizer {
     metric: Metric,
-    /// What is taken from each vector before anything else; nothing for metrics that it would change.
+    /// The offset that is first subtracted from each vector. It is empty for metrics whose scores it would change.
     origin: Vec<f32>,
     low: Vec<f32>,
     step: Vec<f32>,
-    /// How long what a code stands for is that is [`MIDDLE`] everywhere, and the largest step.
+    /// The length of the decoded vector whose code is [`MIDDLE`] in every dimension, and the largest step.
     middle_length: f64,
     widest: f64,
-    /// The square of what rounding loses of a vector, on average.
+    /// The mean squared length of a vector's rounding error.
     lost: f64,
-    /// The middle of all codes.
+    /// The middle of the range of code values.
     middle: f32,
 }
 
-/// Dimensions that are measured at once.
+/// The number of dimensions that are measured in one step.
 const LANES: usize = 8;
 
-/// What is known of a vector's code.
+/// The measurements of one vector's code.
 pub(super) struct Measured {
-    /// The square of the norm of what it stands for: the part of L2 that no query changes.
+    /// The squared norm of the decoded vector, which is the part of an L2 score that does not depend on the query.
     pub(super) term: f32,
-    /// How long the difference between that and the vector is, rounded up.
+    /// The distance between the decoded and the original vector, rounded up.
     pub(super) error: f32,
-    /// How far the code is from the middle of all codes, rounded up.
+    /// The distance between the code and the middle code, rounded up.
     pub(super) reach: f32,
 }
 
-/// What a query becomes: an i8 for each dimension, and how to turn an integer inner product into a score.
+/// The coefficients that turn the integer inner product with a rounded query into a score.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Form {
     pub(super) offset: f32,
@@ -53,7 +53,7 @@ pub(super) struct Form {
 }
 
 impl Quantizer {
-    /// Learns the ranges from the nodes' vectors: the lowest value of each dimension and its step, which is what a file holds.
+    /// Learns the ranges from the nodes' vectors. Returns the lowest values of all dimensions and then their steps, as in a file.
     pub(super) fn train(metric: Metric, vectors: &VectorColumn, rows: &[u32]) -> Vec<f32> {
         let dim = usize::from(vectors.dim());
         let stride = rows.len().div_ceil(SAMPLE_ROWS).max(1);
@@ -82,7 +82,7 @@ impl Quantizer {
         [least, step].concat()
     }
 
-    /// Of what [`train`](Self::train) has learned. For L2, vectors are moved to the middle of the ranges first.
+    /// Creates a quantizer from the result of [`train`](Self::train). For L2, it centres vectors on the middle of the ranges.
     pub(super) fn from_numbers(metric: Metric, numbers: &[f32]) -> Quantizer {
         let (low, step) = numbers.split_at(numbers.len() / 2);
         let below = |step: &f32| (f64::from(*step) * -MIDDLE) as f32;
@@ -101,7 +101,7 @@ impl Quantizer {
         Quantizer { metric, origin, low, step, middle_length, widest, lost, middle: middle as f32 }
     }
 
-    /// That of the high nibbles of its codes, from 0 to 15, each of which stands for the middle of sixteen codes.
+    /// Returns the quantizer for the high nibbles. Each nibble, from 0 to 15, stands for the middle of sixteen codes.
     pub(super) fn upper(&self) -> Quantizer {
         let low = self.ranges().map(|(low, step)| low + 7.5 * step).collect();
         Quantizer::of(
@@ -113,7 +113,7 @@ impl Quantizer {
         )
     }
 
-    /// The square of what rounding loses of a vector, on average, and over how many dimensions.
+    /// Returns the mean squared length of a vector's rounding error, and the number of dimensions.
     pub(super) fn lost(&self) -> (f64, usize) {
         (self.lost, self.step.len())
     }
@@ -125,7 +125,7 @@ impl Quantizer {
         distance::dot(decoded, decoded)
     }
 
-    /// How long the middle of all codes is.
+    /// The length of the vector that the middle code stands for.
     pub(super) fn middle_length(&self) -> f64 {
         self.middle_length
     }
@@ -135,7 +135,7 @@ impl Quantizer {
         self.widest
     }
 
-    /// Brings a vector into the form that is encoded, and a query into the one that is rounded.
+    /// Prepares a vector for encoding, or a query for rounding.
     pub(super) fn prepare(&self, vector: &[f32], out: &mut Vec<f32>) {
         prepare(self.metric, vector, out);
         out.iter_mut().zip(&self.origin).for_each(|(x, origin)| *x -= origin);
@@ -149,7 +149,7 @@ impl Quantizer {
         }
     }
 
-    /// What is known of the code of a prepared vector: see [`Measured`]. In lanes, for compilers to use vectors.
+    /// Computes [`Measured`] for the code of a prepared vector. The sums use lanes so that the compiler vectorises them.
     pub(super) fn measure(&self, vector: &[f32], codes: &[u8]) -> Measured {
         let mut sums = [[0.0f64; LANES]; 3];
         let mut add = |value: &[f32; LANES], code: &[u8; LANES], low: &[f32; LANES], step: &[f32; LANES]| {
@@ -167,7 +167,7 @@ impl Quantizer {
         for (((value, code), low), step) in values.iter().zip(codes).zip(lows).zip(steps) {
             add(value, code, low, step);
         }
-        // Behind the last dimension are zeros, which add nothing to the first two sums; the third is too large then, which it may be.
+        // The zero padding adds nothing to the first two sums. It inflates the third, which is only an upper bound.
         if !last_values.is_empty() {
             add(&padded(last_values), &padded(last_codes), &padded(last_lows), &padded(last_steps));
         }
@@ -181,13 +181,13 @@ impl Quantizer {
         self.low.iter().copied().zip(self.step.iter().copied())
     }
 
-    /// Rounds a prepared query; returns what one stands for. `out` is as long as a code with its padding.
+    /// Rounds a prepared query, and returns the value of one unit. `out` is as long as a code with its padding.
     pub(super) fn round(&self, query: &[f32], out: &mut [i8]) -> f32 {
         let scaled = || query.iter().zip(&self.step).map(|(value, step)| value * step);
-        // Without a sign floats sort as their bits do, several at a time.
+        // Non-negative floats sort as their bits do, and the integer maximum can be vectorised.
         let largest = f32::from_bits(scaled().map(|value| value.abs().to_bits()).fold(0, u32::max));
         let unit = largest / 127.0;
-        // Divided by, since the inverse of one next to nothing is no number.
+        // This divides instead of multiplying, because the inverse of a tiny unit overflows.
         let divisor = if unit > 0.0 && unit.is_finite() { unit } else { f32::INFINITY };
         for (out, value) in out.iter_mut().zip(scaled()) {
             *out = distance::whole_byte(value / divisor) as i8;
@@ -195,13 +195,13 @@ impl Quantizer {
         unit
     }
 
-    /// Rounds a prepared query, with what makes scores of it.
+    /// Rounds a prepared query, and returns the coefficients of its scores.
     pub(super) fn form(&self, query: &[f32], out: &mut [i8]) -> Form {
         let unit = self.round(query, out);
         self.form_of(query, unit, 0.0)
     }
 
-    /// `lost` is what all products lack.
+    /// `lost` is a correction that is added to every inner product.
     fn form_of(&self, query: &[f32], unit: f32, lost: f32) -> Form {
         let constant = distance::dot(query, &self.low) + lost;
         match self.metric {
@@ -211,16 +211,16 @@ impl Quantizer {
         }
     }
 
-    /// Of a rounded query whose scores are only compared with one another. What is the same in all of them is left
-    /// out, and told beside it: for a query far away it would take all their digits.
+    /// Returns the coefficients for a rounded query whose scores are only compared with one another. The offset that all scores
+    /// share is returned separately, because for a distant query it would use up their precision.
     pub(super) fn search_form(&self, query: &[f32], rounded: &[i8], unit: f32) -> (Form, f32) {
-        // What rounding took from the query would have met codes, whose middle is the same for all. Scores of other segments are compared with these.
+        // Corrects for the query's rounding error against the middle code, because scores are compared across segments.
         let rounded = unit * rounded.iter().map(|x| i32::from(*x)).sum::<i32>() as f32;
         let form = self.form_of(query, unit, (distance::dot(query, &self.step) - rounded) * self.middle);
         (Form { offset: 0.0, ..form }, form.offset)
     }
 
-    /// The one step of L1.
+    /// The step that all dimensions share under L1.
     pub(super) fn l1_step(&self) -> f32 {
         self.step.first().copied().unwrap_or(0.0)
     }
@@ -232,8 +232,8 @@ fn padded<T: Copy + Default>(rest: &[T]) -> [T; LANES] {
     all
 }
 
-/// The range to encode: everything, but at most three times what holds all but the tails, so that one stray
-/// vector does not take the resolution of all others.
+/// Returns the range to encode. It covers all values, but at most three times the range without the tails, so that one outlier
+/// does not cost all other vectors their resolution.
 fn range(values: &mut [f32], least: f32, most: f32) -> (f32, f32) {
     if values.is_empty() {
         return (0.0, 0.0);
@@ -246,7 +246,7 @@ fn range(values: &mut [f32], least: f32, most: f32) -> (f32, f32) {
     if spread > 0.0 { (least.max(low - spread), most.min(high + spread)) } else { (least, most) }
 }
 
-/// Brings a vector into the form that is encoded: cosine looks at directions only.
+/// Prepares a vector for encoding. It is normalised for cosine, which depends only on directions.
 pub(super) fn prepare(metric: Metric, vector: &[f32], out: &mut Vec<f32>) {
     out.clear();
     if metric == Metric::Cosine {
@@ -257,10 +257,10 @@ pub(super) fn prepare(metric: Metric, vector: &[f32], out: &mut Vec<f32>) {
     }
 }
 
-/// How the bytes of codes lie, and which of them are looked at.
+/// How the bytes of a code are arranged, and which of them are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layout {
-    /// One after the other.
+    /// One whole byte for each dimension, in order.
     Bytes,
     /// High nibbles first: see [`high_nibbles`](super::high_nibbles).
     NibblesApart,
@@ -268,14 +268,14 @@ pub(super) enum Layout {
     UpperHalves,
 }
 
-/// Codes of one kind, all nodes'.
+/// The codes of all nodes in one layout.
 #[derive(Clone, Copy)]
 pub(super) struct Codes<'a> {
     pub(super) bytes: &'a [u8],
-    /// From one to the next.
+    /// The bytes from one code to the next.
     pub(super) stride: usize,
     pub(super) layout: Layout,
-    /// What L2 adds for each node; empty for other metrics.
+    /// The squared norm that L2 adds to each node's score. It is empty for other metrics.
     pub(super) terms: &'a [f32],
 }
 

@@ -1,4 +1,4 @@
-//! The bytes of a graph file: a header with checksums and sections that are read in place. Knows no distances.
+//! The file format of a graph: a header with checksums, followed by sections that are read in place.
 //!
 //! ```text
 //! header 256 bytes | lowest-level links | upper-level nodes | upper-level links | codes | code terms
@@ -8,8 +8,8 @@
 //! little-endian. Nodes are the distinct vectors that can be linked; without the last two sections node and
 //! row are the same number. A node of level 1 or more has a slot: slots are ordered by level, highest first, so
 //! that the nodes of any level are the first `level_counts[level - 1]` slots, and slot 0 is the entry point.
-//! Links on upper levels name slots, on the lowest they name nodes. An unused link is `u32::MAX`. Codes of a byte a dimension may
-//! be halved (see `high_nibbles.rs`); then there are two terms for each, first those of all high nibbles.
+//! Links on upper levels refer to slots, and links on the lowest level to nodes. An unused link is `u32::MAX`. One-byte codes may
+//! be split into nibbles (see `high_nibbles.rs`). Each code then has two terms, and those of all high nibbles come first.
 
 use super::calibrate::Widths;
 use super::scalar_pruner::CodeError;
@@ -27,17 +27,17 @@ const HEADER_BYTES: usize = 256;
 const ALIGN: usize = 64;
 const SECTIONS: usize = 9;
 
-/// Upper levels a graph can have. With m = 2 two billion nodes need 31; more than this is never drawn.
+/// The maximum number of upper levels. With m = 2, two billion nodes need 31. Higher levels are never drawn.
 pub(super) const LEVELS_MAX: usize = 31;
 /// An unused link.
 pub(super) const NO_LINK: u32 = u32::MAX;
-/// Where the header has the checksums of the sections, and what follows them.
+/// The offsets in the header of the sections' checksums, and of the fields after them.
 pub(super) const CHECKSUMS: usize = 36 + LEVELS_MAX * 4;
 const AFTER_CHECKSUMS: usize = CHECKSUMS + SECTIONS * 4;
 /// Largest `m` a file may have.
 pub(super) const M_MAX: u16 = 256;
 
-/// Rows of a segment stay below this: a walk packs a node and a mark into 32 bits.
+/// The row count of a segment stays below this, because a traversal packs a node and a mark into 32 bits.
 pub(super) const ROWS_MAX: u32 = u32::MAX / 2;
 
 /// Named parts of the file, in their order.
@@ -54,23 +54,23 @@ pub(super) enum Section {
     CodeErrors,
 }
 
-/// What the walk compares.
+/// The representation of the vectors that a traversal compares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CodeKind {
     /// The vectors themselves.
     Full,
     /// One byte a dimension.
     Scalar8,
-    /// RaBitQ with so many bits a dimension.
+    /// RaBitQ with the given number of bits a dimension.
     Rabitq(u8),
 }
 
-/// Bytes from one code of a byte a dimension to the next.
+/// Returns the bytes from one scalar code to the next.
 pub(super) fn scalar_stride(dim: u16) -> usize {
     usize::from(dim).next_multiple_of(ALIGN)
 }
 
-/// Everything the header says; the place of each section follows from it.
+/// The fields of the header, which also determine the offset of each section.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Header {
     pub(super) metric: Metric,
@@ -79,32 +79,33 @@ pub(super) struct Header {
     pub(super) dim: u16,
     pub(super) rows: u32,
     pub(super) nodes: u32,
-    /// Rows that nodes stand for; more than nodes when vectors repeat.
+    /// The number of rows that have a node. It exceeds `nodes` if vectors repeat.
     pub(super) linked_rows: u32,
     /// Whether node and row are the same number.
     pub(super) identity: bool,
     /// Nodes on each upper level, the lowest of them first.
     pub(super) level_counts: Vec<u32>,
-    /// What RaBitQ codes are rotated by.
+    /// The seed of the rotation for RaBitQ codes.
     pub(super) seed: u64,
-    /// How much longer walks over RaBitQ codes are; see [`widened`](super::calibrate::widened).
+    /// The factors by which traversals widen their beam; see [`widened`](super::calibrate::widened).
     pub(super) widths: Widths,
-    /// By which power of its number a neighbour's score grows; see [`surroundings`](super::stopping_rule::surroundings). 0 where that is not known, over RaBitQ codes.
+    /// The exponent with which a neighbour's distance grows with its rank; see
+    /// [`surroundings`](super::stopping_rule::surroundings). It is 0 if it is unknown, and for RaBitQ codes.
     pub(super) growth: f32,
-    /// Of an index by inner products: the squared length of all vectors, if that is one. 0 otherwise.
+    /// For the inner product, the squared length of the vectors if they all have the same. It is 0 otherwise.
     pub(super) length: f32,
-    /// If codes of a byte a dimension lie as [`high_nibbles`](super::high_nibbles), and walks read the upper ones: how many times as wrong their scores are as rounding alone
-    /// makes them. 0 otherwise.
+    /// If the codes are split so that traversals read only their [`high_nibbles`](super::high_nibbles): the error of those
+    /// scores, as a multiple of the error that rounding alone would cause. It is 0 otherwise.
     pub(super) upper_error: f32,
 }
 
 impl Header {
-    /// Links a node has at the lowest level.
+    /// The maximum number of links of a node at the lowest level.
     pub(super) fn degree(&self) -> usize {
         2 * usize::from(self.params.m)
     }
 
-    /// Links a slot has on an upper level.
+    /// The maximum number of links of a slot on an upper level.
     pub(super) fn upper_degree(&self) -> usize {
         usize::from(self.params.m)
     }
@@ -118,12 +119,12 @@ impl Header {
         }
     }
 
-    /// Whether the high nibbles of codes lie apart.
+    /// Whether each code stores its high nibbles apart from its low nibbles.
     pub(super) fn is_halved(&self) -> bool {
         self.upper_error > 0.0
     }
 
-    /// Whether it is known how wrong each code is: where scores follow from an inner product.
+    /// Whether the file stores the error of each code. It does for one-byte codes whose scores come from an inner product.
     pub(super) fn has_code_errors(&self) -> bool {
         self.codes == CodeKind::Scalar8 && self.metric != Metric::L1
     }
@@ -259,7 +260,7 @@ impl Header {
         Ok((header, checksums))
     }
 
-    /// The relations that readers rely on without looking again.
+    /// Checks the invariants that readers rely on without checking them again.
     fn check(&self) -> Result<()> {
         let descending = self.level_counts.windows(2).all(|pair| pair[0] >= pair[1]);
         let sane = (2..=M_MAX).contains(&self.params.m)
@@ -280,10 +281,10 @@ impl Header {
     }
 }
 
-/// How many times as many candidates a walk over codes may need.
+/// The largest factor by which a traversal over codes may widen its beam.
 pub(super) const WIDTH_MAX: f32 = 64.0;
 
-/// The contents of the sections, to be written. Those that the header has no room for are empty.
+/// The contents of the sections to write. A section to which the header gives no size is empty.
 pub(super) type Contents<'a> = [&'a [u8]; SECTIONS];
 
 /// Writes a file; returns its length.
@@ -310,7 +311,7 @@ pub(super) fn write(header: &Header, contents: Contents<'_>, out: &mut dyn Write
     Ok(header.file_bytes() as u64)
 }
 
-/// A file whose header is good and whose length fits it.
+/// A graph file with a valid header and the length that the header implies.
 #[derive(Clone, Debug)]
 pub(super) struct GraphFile {
     bytes: Mapped,
@@ -353,13 +354,13 @@ impl GraphFile {
         as_numbers(self.section(section)).unwrap_or_default()
     }
 
-    /// How wrong each node's code is.
+    /// The error of each node's code.
     #[inline]
     pub(super) fn code_errors(&self) -> &[CodeError] {
         self.floats(Section::CodeErrors).as_chunks().0
     }
 
-    /// Compares everything with its checksum and checks that every number names something that exists.
+    /// Verifies all checksums, and checks that every link, node and row number is in range.
     pub(super) fn verify(&self) -> Result<()> {
         for (at, checksum) in self.checksums.iter().enumerate() {
             if crc32c::crc32c(&self.bytes[self.offsets[at]..self.offsets[at + 1]]) != *checksum {

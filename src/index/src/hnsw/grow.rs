@@ -1,5 +1,4 @@
-//! The building of a graph: points are linked in parallel into flat arrays. Knows no file and no vectors, only
-//! how far two nodes are apart.
+//! Builds a graph by inserting nodes in parallel into flat arrays of links. It needs only the distances between nodes.
 
 use super::format::{LEVELS_MAX, NO_LINK};
 use super::kept::Kept;
@@ -13,32 +12,32 @@ use parking_lot::Mutex;
 use quiver_base::Result;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Nodes linked one after the other before the rest goes on in parallel: while a graph is small, two
-/// newcomers that do not see each other would make it worse.
+/// This many nodes are inserted serially before the parallel phase. In a small graph, concurrent insertions that do not see each
+/// other would give worse links.
 const SERIAL_NODES: usize = 512;
 
-/// Who starts from near points keeps so many times fewer candidates than others.
+/// An insertion that starts from known neighbours divides its number of candidates by this.
 const AROUND: usize = 2;
 
-/// How far nodes are apart.
+/// The distances between nodes.
 pub(super) trait Distances: Sync {
-    /// The score of `node` seen from `from`. Less is nearer.
+    /// Returns the score of `node` with `from` as the query. A lower score is nearer.
     fn between(&self, node: u32, from: u32) -> f32;
-    /// The scores of four nodes seen from `from`, which may cost less than one at a time.
+    /// Returns the scores of four nodes with `from` as the query, which may be faster than four separate calls.
     fn four(&self, nodes: [u32; 4], from: u32) -> [f32; 4] {
         nodes.map(|node| self.between(node, from))
     }
-    /// Asks for the memory that `between` reads of its first node.
+    /// Prefetches the memory that `between` reads for its first node.
     fn prefetch(&self, node: u32);
 }
 
-/// One level while it grows. Slots are filled from the front; readers do not lock and may see a list that is
-/// being rewritten: every link they find is, or was, a good one.
+/// One level of a graph under construction. Slots are filled from the front. Readers take no lock and may see a list that is
+/// being rewritten, but every link that they find is, or was, a valid one.
 pub(super) struct Level {
     links: Vec<AtomicU32>,
     locks: Vec<Mutex<()>>,
     degree: usize,
-    /// From point to node; empty at the lowest level, where they are the same.
+    /// The node of each point. It is empty at the lowest level, where both have the same number.
     nodes: Vec<u32>,
 }
 
@@ -80,7 +79,7 @@ impl Level {
         }
     }
 
-    /// Links of the first points.
+    /// Returns a copy of the links of the first `points` points.
     pub(super) fn links_of(&self, points: u32) -> Vec<u32> {
         let links = &self.links[..points as usize * self.degree];
         links.iter().map(|link| link.load(Ordering::Relaxed)).collect()
@@ -117,7 +116,7 @@ impl Links for Level {
     }
 }
 
-/// A node compared with the points of a level.
+/// Scores the points of a level against one node.
 struct NodeScorer<'a, D> {
     distances: &'a D,
     level: &'a Level,
@@ -154,13 +153,13 @@ pub(super) struct Graph {
 }
 
 impl Graph {
-    /// The node where every search starts at the lowest level when it has no upper one to come from.
+    /// The entry node, from which a traversal of the lowest level starts if it does not descend from an upper level.
     pub(super) fn entry(&self) -> u32 {
         self.upper_nodes.first().copied().unwrap_or(0)
     }
 }
 
-/// Links `nodes` nodes, those among them that have no links to keep.
+/// Builds a graph of `nodes` nodes by inserting those that have no links to keep.
 pub(super) fn grow(
     nodes: u32,
     params: HnswParams,
@@ -180,7 +179,7 @@ pub(super) fn grow(
     levels.extend(upper_levels(&slots, &level_counts, m));
     let grower = Grower::new(&levels, params, distances, kept, control);
     let upper: std::collections::HashSet<u32> = slots.iter().copied().collect();
-    // Those with slots come first, the highest at the very first: the entry point never moves.
+    // Nodes with upper levels come first, beginning with the highest, so that the entry point never moves.
     let order: Vec<(u32, Option<u32>)> = (slots.iter().enumerate())
         .map(|(slot, node)| (*node, Some(slot as u32)))
         .chain(
@@ -250,8 +249,8 @@ fn upper_levels(slots: &[u32], level_counts: &[u32], m: usize) -> impl Iterator<
     level_counts.iter().map(move |count| Level::new(*count as usize, m, slots[..*count as usize].to_vec()))
 }
 
-/// Draws each node's level, geometrically with ratio 1/m, from its number: the same nodes get the same levels.
-/// Returns the nodes of level 1 and above, the highest first, and how many each upper level has.
+/// Draws each node's level from a geometric distribution with ratio 1/m. The node's number is the seed, so levels are repeatable.
+/// Returns the nodes of level 1 and above, the highest first, and the number of nodes on each upper level.
 pub(super) fn draw_levels(nodes: u32, m: u16) -> (Vec<u32>, Vec<u32>) {
     let scale = 1.0 / f64::from(m.max(2)).ln();
     let mut drawn: Vec<(usize, u32)> = (0..nodes)
@@ -274,13 +273,13 @@ pub(super) fn split_mix(seed: u64) -> u64 {
     z ^ z >> 31
 }
 
-/// Links nodes into levels that are there already.
+/// Inserts nodes into levels that are already allocated.
 pub(super) struct Grower<'a, D> {
     /// The lowest level first.
     levels: &'a [Level],
     ef: usize,
     distances: &'a D,
-    /// What is kept of earlier graphs; the kept links are in the lowest level.
+    /// The data reused from earlier graphs. The kept links are already in the lowest level.
     kept: Option<Kept<'a>>,
     control: &'a BuildControl,
 }
@@ -297,7 +296,7 @@ impl<'a, D: Distances> Grower<'a, D> {
         Grower { levels, ef, distances, kept, control }
     }
 
-    /// Whether a node has its links at the lowest level from the beginning.
+    /// Whether a node already has its links at the lowest level.
     fn keeps(&self, node: u32) -> bool {
         self.kept.as_ref().is_some_and(|kept| kept.has(node))
     }
@@ -338,8 +337,8 @@ impl<'a, D: Distances> Grower<'a, D> {
         Ok(())
     }
 
-    /// A node's links on each level, which it has there as a point. It is searched for on all levels before it is linked to from
-    /// any: whoever finds it finds its links too.
+    /// Selects a node's links on each of its levels, and returns them with the level and the node's point on it. All levels are
+    /// searched before any link leads to the node, so a traversal that finds the node also finds its links.
     fn look_for(
         &self,
         node: u32,
@@ -372,8 +371,8 @@ impl<'a, D: Distances> Grower<'a, D> {
         chosen
     }
 
-    /// A node's links at the lowest level, when points near it are known. They are candidates wherever they are: of an earlier graph's links some lead far,
-    /// and are what a search gets along by.
+    /// Selects a node's links at the lowest level, starting from known neighbours. These are candidates however far away they
+    /// are, because searches depend on the long links of an earlier graph.
     fn look_around(&self, node: u32, known: &[u32], ef: usize, scratch: &mut Scratch) -> Vec<Candidate> {
         let level = &self.levels[0];
         let scorer = NodeScorer { distances: self.distances, level, node };
@@ -386,10 +385,12 @@ impl<'a, D: Distances> Grower<'a, D> {
         self.choose(level, &found, node)
     }
 
-    /// Of candidates, the nearest first, those that are nearer to the point than to any chosen before: links in
-    /// all directions rather than many into one crowd. Half of the free slots then go to the nearest of the others:
-    /// with none, recall is lower; with all of them, far links that hold clusters together are pushed out, and
-    /// every newcomer makes its neighbours choose anew, which made building almost three times as slow.
+    /// Selects links from candidates that are sorted nearest first. A candidate is selected if it is nearer to the point than to
+    /// any candidate selected before, so that links lead in all directions instead of into one cluster.
+    ///
+    /// Half of the free slots then go to the nearest of the others. Filling none lowers the recall. Filling all displaces the
+    /// long links that connect clusters, and makes every insertion select its neighbours' links again, which is almost three
+    /// times slower.
     fn choose(&self, level: &Level, candidates: &[Candidate], point: u32) -> Vec<Candidate> {
         let mut chosen: Vec<Candidate> = Vec::with_capacity(level.degree);
         let mut others: Vec<Candidate> = Vec::new();
@@ -408,7 +409,7 @@ impl<'a, D: Distances> Grower<'a, D> {
         chosen
     }
 
-    /// Adds a link to a point that is already there; when its slots are full, chooses anew.
+    /// Adds a reverse link to a point of the graph. If the point has no free slot, its links are selected again.
     fn link_back(&self, level: &Level, point: u32, newcomer: Candidate) {
         let _lock = level.locks[point as usize].lock();
         let slots = level.slots(point);

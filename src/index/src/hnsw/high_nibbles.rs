@@ -1,43 +1,45 @@
-//! One-byte codes whose high nibbles lie apart from their lower ones. A walk reads the upper ones only: sixteen steps for each dimension tell near from far,
-//! and half as much memory has to be waited for. What looks at rows one by one reads both. Knows no links.
+//! Decides whether traversals can read only the high nibbles of one-byte codes, and estimates the error of those scores.
+//!
+//! Sixteen steps for each dimension are often enough to tell near from far, and halve the memory that a traversal waits for.
+//! An exact scan reads both nibbles.
 
 use super::codes::{Form, Quantizer};
 use super::stopping_rule::Neighbourhood;
 use crate::Metric;
 use crate::distance;
 
-/// Shorter codes are two lines of a cache or three, which come as quickly as one.
+/// Shorter codes take two or three cache lines, which arrive about as fast as one.
 const BYTES_MIN: usize = 256;
-/// Of a node's so many nearest by whole codes high nibbles have to find most among as many.
+/// High nibbles have to find `FOUND_MIN` of this many nearest neighbours by whole codes, among the same number of results.
 const NEAREST: usize = 10;
 const FOUND_MIN: f64 = 0.85;
-/// Of few nodes they may find less than half: those among near copies, where whole codes are walked by.
+/// The share of nodes for which they may find less than half. Such nodes lie among near-duplicates, where whole codes take over.
 const POOR_MAX: f64 = 0.05;
-/// How many times as wrong as rounding makes them scores may be: other reasons are vectors that are mostly zeros, and ranges that are cut.
+/// The largest error of scores, as a multiple of that of rounding alone. Sparse vectors and clipped ranges add to the error.
 const ERROR_MAX: f64 = 2.0;
-/// Standard deviations that hardly any error is beyond.
+/// The number of standard deviations that an error rarely exceeds.
 const DEVIATIONS: f64 = 3.0;
-/// From this share of a score on, an error hides who is nearer.
+/// An error of this share of a score or more hides which node is nearer.
 const BLURRED: f64 = 1.0 / 16.0;
 
-/// How wrong scores by high nibbles are for a query.
+/// The error of the scores by high nibbles for one query.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct UpperError {
-    /// What rounding adds to a score by itself.
+    /// The systematic amount that rounding adds to a score.
     pub(super) bias: f64,
-    /// The deviation of a score whose vectors' difference, or whose query, is one long.
+    /// The standard deviation of a score if the difference of the vectors (for L2) or the query (otherwise) has unit length.
     each: f64,
-    /// How long the query is, where that counts.
+    /// The length of the query, for metrics other than L2.
     query: Option<f64>,
 }
 
 impl UpperError {
-    /// `length` is the query's, `times` how many times as wrong scores are as rounding alone makes them.
+    /// `length` is the length of the query, and `times` is the error as a multiple of that of rounding alone.
     pub(super) fn new(metric: Metric, upper: &Quantizer, length: f32, times: f32) -> UpperError {
         let (lost, dims) = upper.lost();
         let each = f64::from(times) * (lost / dims.max(1) as f64).sqrt();
         match metric {
-            // It is the codes' distance that is known, whose square has what was lost added.
+            // The score is the squared distance to the code, which includes the squared rounding error.
             Metric::L2 => UpperError { bias: lost, each: 2.0 * each, query: None },
             _ => UpperError { bias: 0.0, each, query: Some(length.into()) },
         }
@@ -53,20 +55,20 @@ impl UpperError {
         self.each * self.query.unwrap_or_else(|| (score + self.bias).max(0.0).sqrt())
     }
 
-    /// A number that a score that seems to be this one is hardly ever below.
+    /// Returns a bound that the true score is rarely below, given the score by high nibbles.
     #[inline(always)]
     pub(super) fn lower(&self, score: f64) -> f64 {
         score - DEVIATIONS * self.deviation(score)
     }
 
-    /// The distance, as scores have it, below which they hardly tell who is nearer.
+    /// Returns the distance, on the scale of the scores, below which they can hardly order the nodes.
     pub(super) fn blurred(&self) -> f64 {
         let once = self.each / BLURRED;
         self.query.map_or(once * once, |query| once * query)
     }
 }
 
-/// Whether it is worth trying: `length` is that of all vectors, where scores are inner products.
+/// Whether high nibbles are worth testing. For the inner product, `length` is the vectors' common squared length, or 0.
 pub(super) fn may_suffice(metric: Metric, stride: usize, length: f32, growth: f32) -> bool {
     let is_distance = match metric {
         Metric::L2 | Metric::Cosine => true,
@@ -76,8 +78,9 @@ pub(super) fn may_suffice(metric: Metric, stride: usize, length: f32, growth: f3
     is_distance && stride >= BYTES_MIN && growth > 0.0
 }
 
-/// If walks over these high nibbles find as much as over whole codes: how many times as wrong scores are as rounding alone makes them. `sample` has what
-/// whole codes say, `prepared` gives the vector of a node, and `score` compares its high nibbles with a rounded query.
+/// Tests whether high nibbles find about the same neighbours as whole codes. If so, returns their error as a multiple of that of
+/// rounding alone. `sample` has the scores by whole codes, `prepared` gives the vector of a node, and `score` compares a node's
+/// high nibbles with a rounded query.
 pub(super) fn suffice(
     metric: Metric,
     (stride, score): (usize, impl Fn(u32, &[i8], Form) -> f32),
@@ -109,6 +112,6 @@ pub(super) fn suffice(
     let (found, poor) = (found as f64 / (nodes * NEAREST as f64), f64::from(poor as u32) / nodes);
     let times = (squares / pairs).sqrt();
     tracing::debug!(found, poor, times, "upper halves of codes");
-    // Not if that is no number.
+    // A NaN fails these comparisons.
     (found >= FOUND_MIN && poor <= POOR_MAX && times <= ERROR_MAX).then_some(times.max(1.0) as f32)
 }

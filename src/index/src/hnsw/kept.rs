@@ -1,5 +1,5 @@
-//! What of earlier graphs a new one starts from: of the largest the links among vectors that both have, in the new
-//! numbering; of the others who was near whom. Knows no distances.
+//! Maps earlier graphs to the node numbers of a new one, so that a build can reuse them. The largest graph supplies its links
+//! among the remaining vectors, and the others supply the neighbours from which an insertion starts.
 
 use super::format::{NO_LINK, Section};
 use super::nodes::Nodes;
@@ -10,25 +10,25 @@ use quiver_base::{Error, MemoryBudget, Result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A graph over some of the rows that another is to be built over.
+/// An existing graph over some of the rows of a graph that is to be built.
 #[derive(Clone, Copy, Debug)]
 pub struct Earlier<'a> {
     /// The graph.
     pub graph: EarlierGraph<'a>,
-    /// For each row of it, the row of the new one that has the same vector; [`NO_ROW`](Self::NO_ROW) where there is none.
+    /// For each row of the earlier graph, the new row that has the same vector, or [`NO_ROW`](Self::NO_ROW) if there is none.
     pub rows: &'a [u32],
 }
 
-/// A segment's graph, or what there is of one that grew in memory.
+/// The graph of a segment, or the links of a memtable's graph.
 #[derive(Clone, Copy, Debug)]
 pub enum EarlierGraph<'a> {
-    /// A segment's.
+    /// The graph of a segment.
     Frozen(&'a HnswGraph),
-    /// One that grew in memory.
+    /// The links of a memtable's graph.
     Memtable(&'a MemtableLinks),
 }
 
-/// The links of a graph that grew in memory, as they were at one time. Each of its rows is a node.
+/// A snapshot of the links of a memtable's graph. Each of its rows is a node.
 #[derive(Debug)]
 pub struct MemtableLinks {
     pub(super) metric: Metric,
@@ -39,7 +39,7 @@ pub struct MemtableLinks {
 }
 
 impl MemtableLinks {
-    /// How many rows it had.
+    /// The number of rows at the time of the snapshot.
     pub fn rows(&self) -> u32 {
         self.rows
     }
@@ -131,9 +131,9 @@ pub fn follow_vectors(old: &VectorColumn, new: &VectorColumn, rows: &mut [u32], 
     }
 }
 
-/// Links of the lowest level that are there before anything is linked.
+/// The links of the lowest level that a build inherits before it inserts any node.
 pub(super) struct Kept<'a> {
-    /// As many slots for each node as the level has.
+    /// The link slots of all nodes, laid out as in the lowest level.
     pub(super) links: Vec<u32>,
     /// A node to start from.
     pub(super) entry: u32,
@@ -143,7 +143,7 @@ pub(super) struct Kept<'a> {
     /// The graph whose links are kept, and the other ones.
     pub(super) first: RenumberedLinks<'a>,
     others: Vec<RenumberedLinks<'a>>,
-    /// For each node, which of the others has it, and under which number; empty if there are none.
+    /// For each node, its position in `others` and its old number in that graph. It is empty if there are no other graphs.
     places: Vec<(u32, u32)>,
 }
 
@@ -166,7 +166,7 @@ impl RenumberedLinks<'_> {
 }
 
 impl<'a> Kept<'a> {
-    /// The first graph's links are kept. `None` if nothing is left of it.
+    /// Keeps the links of the first graph. Returns `None` if no node keeps its links.
     pub(super) fn new(
         earlier: &[Earlier<'a>],
         nodes: &Nodes,
@@ -210,7 +210,7 @@ impl<'a> Kept<'a> {
         self.linked[node as usize].load(Ordering::Relaxed)
     }
 
-    /// Says that a node has its links now.
+    /// Records that a node now has its links.
     pub(super) fn add(&self, node: u32) {
         self.linked[node as usize].store(true, Ordering::Relaxed);
     }
@@ -234,7 +234,7 @@ impl<'a> Kept<'a> {
         self.others.push(RenumberedLinks { links, degree, numbers });
     }
 
-    /// Takes over a node's links, unless too many lead to nodes that are gone, now or merge by merge: then it is linked like a new one.
+    /// Copies a node's links, unless it has lost too many in this merge or over several. Such a node is inserted like a new one.
     fn take(&mut self, old: &[u32], node: u32, numbers: &[u32]) {
         let old = old.iter().take_while(|link| **link != NO_LINK);
         let before = old.clone().count();

@@ -1,5 +1,6 @@
-//! A graph over rows that are still coming: one thread links them, others search it meanwhile. Knows rows by their number in the order in which
-//! they came, and has codes of them, not their vectors: who searches compares those.
+//! A graph over the rows of a memtable. One thread inserts rows while others search concurrently.
+//!
+//! Rows are numbered in their order of arrival. The graph holds only their codes, so the caller compares the full vectors.
 
 mod codes;
 
@@ -19,54 +20,54 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Of the rows that a walk meets fewer may be wanted than one of so many: else it would have to keep too many candidates.
+/// At least one in this many rows must be allowed. Otherwise a traversal would need too many candidates.
 const WANTED_MIN: u32 = 4;
 
-/// More rows without a code than these are no exception: then a search looks at all rows.
+/// With more rows than this that have no code, a search scans all rows instead.
 const UNCODED_MAX: usize = 256;
 
-/// What is farther by so many times the error of its score is not compared in full.
+/// A candidate that is beyond the bound by this many times the error of its score is not compared in full.
 const ERRORS_MAX: f32 = 4.0;
 
-/// By how much a walk widens that has not found enough.
+/// The factor by which a traversal widens its beam if it has not found enough.
 const WIDER: usize = 4;
 
-/// One row of so many is looked for when it has been linked, this near, with so many candidates.
+/// One in this many inserted rows serves as a test query, with the following k and number of candidates.
 const PROBED: usize = 64;
 const PROBE_K: usize = 10;
 const PROBE_EF: usize = 40;
 
-/// One row of so many may have no link from others.
+/// A traversal counts as complete if it misses at most one in this many nodes, because some have no incoming link.
 const STRAYS: usize = 16;
 
-/// A graph is of no use once so many searches more than a fifth found that codes tell its rows apart too badly.
+/// The graph is unusable once `refused` reaches this, which happens if the codes are too coarse for over a fifth of the searches.
 const REFUSED_MAX: u32 = 64;
-/// One such search counts as much as so many others.
+/// One search with too coarse codes outweighs this many successful ones.
 const REFUSED_WEIGHT: u32 = 4;
 
 /// The ratio of squared lengths from which the links of the inner product favour long vectors too much.
 const SQUARES_APART: f32 = 4.0;
 
-/// See the module's description.
+/// An HNSW graph that can be searched while rows are added to it.
 pub struct MemtableGraph {
     metric: Metric,
     params: HnswParams,
     codes: Codes,
-    /// The lowest first, each with room for all rows.
+    /// The levels, the lowest first. Each is allocated for the maximum number of rows.
     levels: Vec<Level>,
-    /// The slots of rows that upper levels have.
+    /// The slot of each row that is on an upper level.
     slots: HashMap<u32, u32>,
     /// Rows that have been linked.
     linked: AtomicU32,
-    /// By a hash of its vector, the first row that has it. Whoever links rows holds the lock.
+    /// The first row with each vector, by the vector's hash. The thread that inserts rows holds this lock.
     firsts: Mutex<HashMap<u64, u32>>,
-    /// Rows with the vector of an earlier one, by that: they have no links of their own, as thousands of equal vectors would fill any walk's candidates.
+    /// The duplicates of each first row. They have no links, because thousands of equal vectors would fill any traversal's beam.
     twins: RwLock<HashMap<u32, Vec<u32>>>,
-    /// Rows with a vector of which no code says anything: each search looks at them.
+    /// The rows whose vector has no usable code. Every search compares them in full.
     uncoded: RwLock<Vec<u32>>,
-    /// Rows that have links.
+    /// The number of rows that have links.
     nodes: AtomicU32,
-    /// Searches for which codes told rows apart too badly, less a share of all others.
+    /// A weighted count of the searches for which the codes were too coarse. Each successful search lowers it by one.
     refused: AtomicU32,
     _memory: Reservation,
 }
@@ -77,22 +78,23 @@ impl fmt::Debug for MemtableGraph {
     }
 }
 
-/// What is wanted of a search.
+/// The parameters of a search.
 pub struct Wanted<'a> {
-    /// How many rows.
+    /// The number of rows to find.
     pub k: usize,
-    /// How hard to look.
+    /// The effort of the search.
     pub effort: Effort,
-    /// Only the first rows count, so many.
+    /// Only rows with a number below this can be results.
     pub rows: u32,
-    /// How many of them may be an answer.
+    /// The number of those rows that are allowed.
     pub allowed: u32,
-    /// Which ones; all if it is not given.
+    /// Tests whether a row is allowed. `None` allows all rows.
     pub keep: Option<&'a dyn Fn(u32) -> bool>,
 }
 
 impl MemtableGraph {
-    /// With room for so many rows, to be linked so many at a time, a power of two. `None` for a metric that codes say nothing of.
+    /// Creates a graph for up to `rows_max` rows, which are inserted in batches of `batch_rows`, a power of two. Returns `None`
+    /// for a metric that the codes cannot estimate.
     pub fn new(
         metric: Metric,
         params: HnswParams,
@@ -106,12 +108,12 @@ impl MemtableGraph {
         }
         params.check(metric)?;
         let (rows_max, m) = (rows_max.next_multiple_of(batch_rows), usize::from(params.m));
-        // Links and locks of the lowest level, and at most half as many links on the others, where m is small; the first rows of each code.
+        // The links and locks of the lowest level, half as much again for the upper levels at a small m, and the map `firsts`.
         let linked = (2 * m * size_of::<u32>() + 1) * 3 / 2;
         let bytes = rows_max as usize * (linked + 2 * size_of::<(u64, u32)>());
         let memory_of_links = memory.try_reserve("A graph of rows in memory", bytes)?;
         let (mut nodes, counts) = draw_levels(rows_max, params.m);
-        // The walk starts at the highest, so that this has to come first.
+        // Traversals start at the highest node, so the first row has to be that node.
         if let Some(highest) = nodes.first().copied() {
             nodes.iter_mut().filter(|node| **node == 0).for_each(|node| *node = highest);
             nodes[0] = 0;
@@ -138,7 +140,7 @@ impl MemtableGraph {
         }))
     }
 
-    /// What it is built with.
+    /// The parameters of the graph.
     pub fn params(&self) -> HnswParams {
         self.params
     }
@@ -148,12 +150,12 @@ impl MemtableGraph {
         self.linked.load(Ordering::Acquire)
     }
 
-    /// Whether there is no room for more.
+    /// Whether the graph has no room for more rows.
     pub fn is_full(&self) -> bool {
         self.rows() >= self.codes.rows_max()
     }
 
-    /// Whether codes tell rows apart too badly for it to be of use: they lie closer together than a step of their codes.
+    /// Whether the graph is unusable because its rows lie closer together than one step of their codes.
     pub fn is_vague(&self) -> bool {
         self.refused.load(Ordering::Relaxed) >= REFUSED_MAX
     }
@@ -163,7 +165,8 @@ impl MemtableGraph {
         self.rows() & !(self.codes.block_rows() - 1)
     }
 
-    /// Links the next batch of rows, given by their vectors; `None` for NULL. After an error some of them may be linked, and it is to be called again with all.
+    /// Inserts the next batch of rows, given by their vectors, with `None` for NULL. After an error some rows may already be
+    /// linked, and the call must be repeated with the whole batch.
     pub fn extend(&self, vectors: &[Option<&[f32]>], control: &BuildControl) -> Result<()> {
         let mut firsts = self.firsts.lock();
         let batch = self.next_batch();
@@ -175,7 +178,7 @@ impl MemtableGraph {
         let mut scratch = Scratch::take();
         for row in self.rows()..batch + self.codes.block_rows() {
             if let Some(vector) = vectors[(row - batch) as usize] {
-                // The first is where walks start, whatever it is.
+                // The first row is the entry point, whatever its vector is.
                 if !self.codes.is_known(row) {
                     self.uncoded.write().push(row);
                 } else if row > 0 {
@@ -195,7 +198,7 @@ impl MemtableGraph {
         Ok(())
     }
 
-    /// Finds out whether codes tell a row's neighbours apart: a segment may go on from links that nobody has searched by.
+    /// Tests whether the codes can order a row's neighbours. A segment may reuse these links even if no search has tested them.
     fn probe(&self, row: u32, scratch: &mut Scratch) {
         if !self.codes.is_known(row) {
             return;
@@ -210,7 +213,7 @@ impl MemtableGraph {
         }
     }
 
-    /// The node nearest to a query by what upper levels have.
+    /// Descends through the upper levels, and returns the nearest node to the query that it finds.
     fn entry(&self, asked: &Asked<'_>, compared: &mut u64) -> u32 {
         let mut start = 0;
         for level in self.levels[1..].iter().rev() {
@@ -219,12 +222,12 @@ impl MemtableGraph {
         self.levels.get(1).map_or(0, |level| level.node(start))
     }
 
-    /// Bytes of its links, for who wants a copy.
+    /// The size in bytes of a copy of the links.
     pub fn link_bytes(&self) -> usize {
         self.rows() as usize * 2 * usize::from(self.params.m) * size_of::<u32>()
     }
 
-    /// A copy of the links among the rows so far, for a segment's graph to go on from. Nobody may link rows meanwhile.
+    /// Copies the links of the rows so far, for reuse in a segment's graph. Insertions wait until the copy is complete.
     pub fn links(&self) -> MemtableLinks {
         let _alone = self.firsts.lock();
         let rows = self.rows();
@@ -232,8 +235,8 @@ impl MemtableGraph {
         MemtableLinks { metric: self.metric, params: self.params, dim: self.codes.dim(), rows, links }
     }
 
-    /// The nearest rows by `score`, which compares the query with a row's vector, the nearest first, and how many rows the walk met. `None` if there may be more than it
-    /// found: then each row has to be looked at.
+    /// Returns the nearest rows, the nearest first, and the number of rows that were compared. `score` compares the query with a
+    /// row's full vector. Returns `None` if the search may have missed rows, in which case the caller has to scan.
     pub fn search(
         &self,
         query: &[f32],
@@ -245,7 +248,7 @@ impl MemtableGraph {
         if allowed == 0 || k == 0 {
             return Some((Vec::new(), 0));
         }
-        // A LIMIT may be as large as a number can be.
+        // A LIMIT can be large enough to overflow.
         let wider = |candidates: usize| candidates.saturating_mul(rows as usize) / allowed as usize;
         let ef = wider(effort.ef.max(wanted.least()));
         let is_exception = self.uncoded.read().len() <= UNCODED_MAX;
@@ -264,7 +267,7 @@ impl MemtableGraph {
         found.map(|(nearest, met)| (nearest, compared + met))
     }
 
-    /// Walks with ever more candidates until the nearest rows are surely among them, or gives up.
+    /// Repeats the traversal with more candidates until they reliably include the nearest rows, or gives up.
     fn widening(
         &self,
         wanted: &Wanted<'_>,
@@ -318,7 +321,7 @@ impl MemtableGraph {
         squares.clone().fold(0.0, f32::max) > SQUARES_APART * squares.fold(f32::INFINITY, f32::min)
     }
 
-    /// Of a walk that has looked from all that it found, so many: others may be linked among each other only.
+    /// Judges a traversal that ran out of candidates after `found` nodes. The other nodes may be linked only among each other.
     fn reach_of_all(&self, found: usize) -> Reach {
         let nodes = self.nodes.load(Ordering::Relaxed) as usize;
         if found >= nodes - nodes / STRAYS { Reach::Enough } else { Reach::Vague }
@@ -326,7 +329,7 @@ impl MemtableGraph {
 
     fn note(&self, reach: Reach) {
         let refused = self.refused.load(Ordering::Relaxed);
-        // Searches that overwrite each other's count do no harm.
+        // Concurrent searches may overwrite each other's update, which does no harm.
         match reach {
             Reach::Vague => self.refused.store(refused + REFUSED_WEIGHT, Ordering::Relaxed),
             Reach::Enough if refused > 0 => self.refused.store(refused - 1, Ordering::Relaxed),
@@ -334,7 +337,7 @@ impl MemtableGraph {
         }
     }
 
-    /// Compares what was found in full, but not what is surely too far, or hardly ever is near enough.
+    /// Compares the candidates in full, except those whose codes make it very unlikely that they are near enough.
     fn compare(
         &self,
         wanted: &Wanted<'_>,
@@ -359,7 +362,7 @@ impl MemtableGraph {
                 continue;
             }
             let same = twins.get(&row).into_iter().flatten().copied();
-            // They are as far from it, all of them.
+            // All of these rows have the same score, so k of them are enough.
             let all = std::iter::once(row).chain(same).filter(counts);
             all.take(wanted.k).for_each(|row| push(&mut top, row));
         }
@@ -367,13 +370,13 @@ impl MemtableGraph {
     }
 }
 
-/// How far a walk has come that kept as many candidates as it may.
+/// Whether the candidates of a traversal can be trusted to include the results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reach {
     Enough,
-    /// Rows that do not count, as they were deleted, are most of what is near.
+    /// Most of the nearby rows are not allowed, for example because they are deleted.
     Crowded,
-    /// What it has not kept may be as near as what it has, by all that codes tell.
+    /// Within the error of the codes, nodes outside the beam may be as near as those in it.
     Vague,
 }
 
@@ -382,12 +385,12 @@ impl Wanted<'_> {
         row < self.rows && self.keep.is_none_or(|keep| keep(row))
     }
 
-    /// At least so many candidates are compared in full.
+    /// The minimum number of allowed candidates that a traversal has to find.
     fn least(&self) -> usize {
         self.k.saturating_add(self.k / 4)
     }
 
-    /// Whether all that is nearer than `bound` is surely among what a walk has kept.
+    /// Judges whether the candidates of a traversal include all rows that are nearer than `bound`.
     fn reach(&self, asked: &Asked<'_>, found: &[Candidate], bound: f32) -> Reach {
         let Some(last) = found.last() else { return Reach::Enough };
         if last.score() < bound {
@@ -396,7 +399,7 @@ impl Wanted<'_> {
                 return Reach::Crowded;
             }
         }
-        // By what codes tell these may all be as near.
+        // Within the error of the codes, all of these candidates may be as near as the bound.
         let alike = bound + asked.error(last.point());
         let alike = found.partition_point(|candidate| candidate.score() < alike);
         if alike == found.len() {
@@ -410,7 +413,7 @@ impl Wanted<'_> {
         }
     }
 
-    /// Where more candidates are as near as the last one that is wanted, links were made by chance, too.
+    /// If more candidates than this seem as near as the k-th, the codes have also chosen the links at random.
     fn alike_max(&self) -> usize {
         self.k.saturating_mul(2).saturating_add(8)
     }
@@ -422,7 +425,7 @@ fn hash(vector: &[f32]) -> u64 {
     hasher.digest()
 }
 
-/// A query compared with the points of an upper level.
+/// Scores the points of an upper level against a query.
 struct PointScorer<'a> {
     asked: &'a Asked<'a>,
     level: &'a Level,

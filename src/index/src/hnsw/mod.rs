@@ -1,5 +1,4 @@
-//! A navigable small-world graph over one segment's vectors: built once, written as flat arrays, searched as
-//! the file lies.
+//! The HNSW index over one segment's vectors. It is built once, written as flat arrays, and searched in place in its file.
 
 mod batch;
 mod build;
@@ -60,14 +59,14 @@ use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
-/// What `WITH (m = …, ef_construction = …)` sets.
+/// The options that `WITH (m = …, ef_construction = …)` sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HnswParams {
-    /// Links a node has on each upper level; twice as many at the lowest.
+    /// The maximum number of links of a node on each upper level. The lowest level has twice as many.
     pub m: u16,
     /// Candidates kept while looking for a new node's neighbours.
     pub ef_construction: u16,
-    /// What walks compare instead of whole vectors. Absent where it was stored by a Quiver that knew one kind only.
+    /// The codes that traversals compare instead of full vectors. Parameters stored by older versions lack this field.
     #[serde(default)]
     pub quantization: Quantization,
 }
@@ -78,7 +77,7 @@ impl Default for HnswParams {
     }
 }
 
-/// How a build is watched, stopped and bounded.
+/// The cancellation flag, progress counter and resource limits of a build.
 #[derive(Clone, Debug)]
 pub struct BuildControl {
     /// Set to stop the build with 57014.
@@ -87,12 +86,12 @@ pub struct BuildControl {
     pub done_rows: Arc<AtomicU64>,
     /// Threads to build with; at least one is used.
     pub threads: usize,
-    /// Where memory is reserved before it is taken.
+    /// The budget from which the build reserves memory before allocating it.
     pub memory: Arc<MemoryBudget>,
 }
 
 impl BuildControl {
-    /// One thread, no limit, nobody watching.
+    /// Returns a control with one thread, no memory limit and no observer.
     pub fn unlimited() -> BuildControl {
         BuildControl {
             cancel: Arc::default(),
@@ -103,7 +102,7 @@ impl BuildControl {
     }
 }
 
-/// What a build made.
+/// The statistics of a finished build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BuildStats {
     /// Rows of the segment, NULLs included.
@@ -114,7 +113,7 @@ pub struct BuildStats {
     pub file_bytes: u64,
 }
 
-/// What earlier searches have left that spares a search some of its work.
+/// State from earlier searches that saves a search some of its work.
 #[derive(Clone, Copy, Default)]
 pub struct SearchAids<'a> {
     /// A scan reads these codes if they include all allowed rows. It finds the same rows without them.
@@ -123,12 +122,12 @@ pub struct SearchAids<'a> {
     pub saved: Option<&'a SavedTraversals>,
 }
 
-/// A graph file, opened.
+/// An opened graph file.
 #[derive(Debug, Clone)]
 pub struct HnswGraph {
     file: GraphFile,
     coder: NodesCoder,
-    /// The node of each row, `NO_LINK` for none; made when first asked for, unless they are the same numbers.
+    /// The node of each row, or `NO_LINK`. It is built on first use, unless nodes and rows have the same numbers.
     node_of_row: Arc<OnceLock<Vec<u32>>>,
     /// The rows whose code is clipped or missing. They are found when a search first needs them.
     outliers: Arc<OnceLock<RowSet>>,
@@ -138,11 +137,11 @@ pub struct HnswGraph {
     longest: Arc<OnceLock<depth::Longest>>,
 }
 
-/// What queries are made comparable with codes by.
+/// The quantizer that prepares queries for comparison with the graph's codes.
 #[derive(Debug, Clone)]
 enum NodesCoder {
     Full,
-    /// The quantiser of whole codes, and that of their high nibbles, if these lie apart.
+    /// The quantizer of whole codes, and that of their high nibbles if these are stored apart.
     Scalar(Box<Quantizer>, Option<Box<Quantizer>>),
     Rabitq(Box<NodeCoder>),
 }
@@ -160,9 +159,10 @@ impl HnswGraph {
         build::build(&build::Input { vectors, metric, params, only, earlier: &[] }, control, out)
     }
 
-    /// Builds a graph like earlier ones over rows of all of them and writes its file. Vectors that the first has keep their links, so it should be
-    /// the largest; those of the others look for theirs around the ones they had. What is in none is linked like in a new graph.
-    /// If too few vectors are in the first graph, a batch build of all of them is faster and replaces this.
+    /// Builds a graph by reusing earlier ones, and writes its file. The first graph supplies the metric and the parameters, and
+    /// its vectors keep their links, so it should be the largest. Vectors of the other graphs are inserted starting from their
+    /// former neighbours, and all remaining vectors as in a new graph. If too few vectors are in the first graph, a batch build
+    /// of all of them is faster and is used instead.
     pub fn extend(
         earlier: &[Earlier<'_>],
         vectors: &VectorColumn,
@@ -201,28 +201,28 @@ impl HnswGraph {
         })
     }
 
-    /// Reads everything, compares it with its checksums and checks every link: once, when the file is new on
-    /// this machine. A search of a file that would not pass finds wrong rows, but touches no foreign memory.
+    /// Reads the whole file, and verifies its checksums and links. Call this once, when the file is new on this machine. A search
+    /// of a corrupt file may find wrong rows, but never reads out of bounds.
     pub fn verify(&self) -> Result<()> {
         self.file.verify()
     }
 
-    /// The metric it was built for.
+    /// The metric that the graph was built for.
     pub fn metric(&self) -> Metric {
         self.file.header.metric
     }
 
-    /// What it was built with.
+    /// The parameters that the graph was built with.
     pub fn params(&self) -> HnswParams {
         self.file.header.params
     }
 
-    /// Dimensions of its vectors.
+    /// The number of dimensions of the vectors.
     pub fn dim(&self) -> u16 {
         self.file.header.dim
     }
 
-    /// Rows of the segment it was built over, NULLs included.
+    /// The number of rows in the graph's segment, including NULLs.
     pub fn rows(&self) -> u32 {
         self.file.header.rows
     }
@@ -237,7 +237,7 @@ impl HnswGraph {
         self.file.header.file_bytes()
     }
 
-    /// What the codes say for certain of scores of this query; `None` where they say too little.
+    /// Returns guaranteed bounds for the scores of a query, or `None` if the codes cannot give useful ones.
     pub(crate) fn sketch(&self, vectors: &VectorColumn, query: &[f32]) -> Option<impl Sketch> {
         sketch::sketch(self, vectors, query, Certainty::Certain)
     }

@@ -1,10 +1,10 @@
-//! Which rows of a column become nodes of a graph, and which of them share one. Knows no links and no codes.
+//! Decides which rows of a column become nodes of a graph, and groups rows with equal vectors into one node.
 
 use crate::rowset::positions;
 use crate::{Metric, RowSet, VectorColumn, distance};
 
-/// The distinct vectors that can be linked. Those whose norm is not a number that a score could use are left
-/// out: they are found exactly, when so many rows are asked for.
+/// The distinct vectors that can be linked. A vector whose norm is not finite, or is zero under cosine, is left out. The exact
+/// scan finds such rows if a search asks for more rows than the graph yields.
 pub(super) struct Nodes {
     /// Where each node's rows begin in `rows`, and the end.
     pub(super) starts: Vec<u32>,
@@ -20,7 +20,7 @@ impl Nodes {
             .map(|row| (xxhash_rust::xxh3::xxh3_64(vectors.row_bytes(row)), row))
             .collect();
         hashed.sort_unstable();
-        // Vectors with one hash are compared; different ones become different groups even then.
+        // Vectors with the same hash are compared, so a hash collision does not merge different vectors.
         let mut groups: Vec<Vec<u32>> = Vec::new();
         let mut firsts: Vec<u32> = Vec::with_capacity(hashed.len());
         for same_hash in hashed.chunk_by(|a, b| a.0 == b.0) {

@@ -1,5 +1,4 @@
-//! Which way of answering is cheapest: walking, comparing every row that is allowed, or looking at its code first. Knows
-//! costs, and nothing of how any of it is done.
+//! The cost model of a search. It chooses between a graph traversal, a scan of full vectors and a scan that reads codes first.
 
 use super::calibrate::widened;
 use super::format::{CodeKind, Header};
@@ -9,36 +8,37 @@ use crate::{Effort, Element, Expected, Rival};
 
 /// Beyond this many candidates a heap is cheaper than a sorted array.
 pub(super) const SORTED_BEAM_MAX: usize = 1024;
-/// What rounding a query costs before the first code is looked at, in nanoseconds.
+/// The cost of rounding a query before the first code is read, in nanoseconds.
 const PRUNING_START_NS: f64 = 1500.0;
-/// Rows that codes cannot rule out, besides some for each row that is wanted.
+/// The expected number of rows that codes cannot exclude, in addition to three for each result.
 const PRUNING_COMPARED: f64 = 40.0;
 
-/// Up to so many bytes codes stay in a processor's own cache from one search to the next; what they and nodes cost then, of what they cost
-/// where they have to be waited for. Measured: 21 ns a code and 26 a node of 2,600 rows of 384 dimensions, 18 to 25 and 45 of 115,659.
+/// Up to this many bytes of codes stay in a CPU core's cache between searches. The two factors give the cost of a scanned code
+/// and of a visited node in that case, relative to uncached ones. With 384 dimensions, a code was measured at 21 ns and a node at
+/// 26 ns for 2,600 rows, and at 18 to 25 ns and 45 ns for 115,659 rows.
 const CACHED_BYTES_MAX: usize = 3 << 19;
 const CACHED_CODE: f64 = 0.45;
 const CACHED_NODE: f64 = 0.3;
-/// What a node costs of whose code only the upper half is read, of what it costs otherwise.
+/// The cost of a node if only its high nibbles are read, relative to its whole code.
 const HALVED_NODE: f64 = 0.8;
-/// The share of the exact answer's cost that a walk may have, expected or in fact: there is less doubt about the other.
+/// The share of an exact scan's cost that a traversal may take, in the estimate and at run time. A scan is more predictable.
 const GIVEN_UP: f64 = 0.7;
-/// How many times its expected cost a walk may have in any case: what is expected is right on average only.
+/// A traversal may always take this multiple of its expected cost, because the estimate is right only on average.
 const LENIENT: f64 = 1.25;
 /// A traversal beside other segments is expected to expand at most this many times the candidates that it expands in any case.
 const EXPECTED_LOOKED_FROM: usize = 2;
-/// Where more rows are allowed than this share, a walk that compares the others, too, is as quick and finds more.
+/// Above this share of allowed rows, a traversal that also compares the excluded nodes is as fast and has a higher recall.
 const TWO_HOP_SHARE_MAX: f64 = 0.2;
-/// What each candidate of a two-hop traversal costs, in nodes compared for each of the links that a node may have on an upper level. Measured where 5 to 15 % of the rows are allowed: 190 to
-/// 250 µs for 46 candidates, beside 75 ns for a node.
+/// The cost of a candidate of a two-hop traversal, in compared nodes for each unit of `m`. With 5 to 15 % of the rows allowed,
+/// 46 candidates were measured at 190 to 250 µs, and one node at 75 ns.
 const TWO_HOP_NODES: f64 = 4.2;
-/// The share of the candidates it wants after which a walk through rows at random is asked how many it has.
+/// A traversal checks its progress at the point where a random filter would have given it this share of its candidates.
 const ASKED_AFTER: f64 = 0.5;
 
 /// Above this many nodes, the candidates may grow with the fourth root of their number.
 const LARGE_GRAPH_NODES: u32 = 1 << 18;
 
-/// From this share of allowed rows on, the others are few enough to be sorted among them.
+/// From this share of allowed rows on, the excluded rows are few enough to stay in the same sorted beam.
 pub(super) const MOST_ROWS: f64 = 0.5;
 /// A traversal within the rival expands at least this many times the candidates of one without a filter.
 const REACH_WIDTH: f64 = 1.75;
@@ -54,45 +54,45 @@ const HALVED_CODE: f64 = 0.75;
 /// A scan of fewer rows than this for each candidate is exact, because reading only high nibbles would save little.
 const SCANNED_PER_CANDIDATE: usize = 20;
 
-/// The cheaper way, by the number of vectors each is expected to compare.
+/// The strategy for a search, chosen by the number of vectors that each alternative is expected to compare.
 #[derive(Clone, Copy)]
 pub(super) struct Plan {
-    /// Whether to look at every allowed row.
+    /// Whether to scan all allowed rows.
     pub(super) exact: bool,
-    /// If so, whether at its code first.
+    /// Whether a scan reads each row's code before its full vector.
     pub(super) by_codes: bool,
     /// Set if a scan reads only the high nibbles at first, to the number of nodes that it then reranks.
     pub(super) scan_candidates: Option<usize>,
     pub(super) ef: usize,
     /// The share of the linked rows that is allowed.
     pub(super) share: f64,
-    /// Whether a walk looks past rows that are not allowed, instead of comparing them.
+    /// Whether a traversal steps over excluded nodes instead of comparing them.
     pub(super) two_hop: bool,
-    /// Candidates that a walk looks from in any case; more if they are nearer than what others have.
+    /// The minimum number of candidates that a traversal expands. It expands more while they are nearer than the rival.
     pub(super) looked_from: usize,
     /// Set if a traversal of all nodes that are nearer than the rival is tried first. The other fields apply if it gives up.
     pub(super) within_rival: Option<Reach>,
-    /// How far a filtered walk may go.
+    /// The limits of a filtered traversal.
     pub(super) patience: Patience,
     pub(super) expected: Expected,
-    /// What looking at every allowed row is expected to take, in nanoseconds, besides what it takes for few rows too.
+    /// The expected time of a scan of all allowed rows, in nanoseconds, without its fixed costs.
     pub(super) rows_ns: f64,
 }
 
-/// How long a walk with a filter goes on. What a filter lets through may be far from where the query is; then a walk meets few such
-/// nodes and becomes several times as long as among rows at random. A while after its start it shows which of both it is.
+/// Decides when a filtered traversal gives up. If the allowed rows are far from the query, a traversal meets few of them and
+/// takes several times as long as with a random filter. The share of allowed nodes soon after the start reveals this.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
-    /// Nodes compared after which it gives up.
+    /// The number of compared nodes after which the traversal gives up.
     pub(super) compared_max: u64,
-    /// Nodes compared after which it is judged by how many of them were allowed.
+    /// The number of compared nodes after which the share of allowed ones is checked.
     pub(super) asked_at: u64,
     ef: usize,
     m: u16,
 }
 
 impl Patience {
-    /// Of a walk that must come to its end.
+    /// The limits of a traversal that never gives up.
     pub(super) const ENDLESS: Patience = Patience { compared_max: u64::MAX, asked_at: u64::MAX, ef: 1, m: 1 };
 
     /// Whether a walk that found `kept` allowed nodes among the first `compared` may go on.
@@ -102,14 +102,14 @@ impl Patience {
     }
 }
 
-/// Nodes that a walk is expected to compare if such a share of those it meets is allowed. Candidates grow as fewer are; comparisons
-/// grow more slowly, as measured: ever more of a candidate's links were met before.
+/// Returns the expected number of comparisons of a traversal in which `share` of the nodes are allowed. Measurements show that
+/// comparisons grow more slowly than candidates, because more and more links lead to nodes that were already visited.
 fn walked(m: u16, ef: usize, share: f64) -> f64 {
     3.4 * f64::from(m) * (ef as f64 / share.max(1e-9)).powf(0.75)
 }
 
 impl Plan {
-    /// `survivors` are the rows that are allowed.
+    /// `survivors` is the number of allowed rows.
     pub(super) fn new(
         header: &Header,
         element: Element,
@@ -122,8 +122,8 @@ impl Plan {
             .then(|| ef.max(k.saturating_mul(2).saturating_add(SCAN_SPARE)))
             .filter(|count| survivors as usize / SCANNED_PER_CANDIDATE >= *count);
         let ef = effort(header, k, ef);
-        // Nanoseconds of one comparison, measured: rows are read one after the other, nodes here and there.
-        // Memory is what they wait for, so bytes count.
+        // The measured nanoseconds of one comparison. Rows are read sequentially and nodes at random.
+        // Both wait for memory, so the cost depends on the bytes.
         let row_bytes = element.row_bytes(header.dim) as f64;
         let row_ns = 4.0 + if survivors < header.rows / 2 { 0.1125 * row_bytes } else { 0.05 * row_bytes };
         let is_cached = header.codes != CodeKind::Full
@@ -135,7 +135,7 @@ impl Plan {
                 _ if header.is_halved() => HALVED_NODE * (30.0 + 0.2 * header.code_stride() as f64),
                 _ => 30.0 + 0.2 * header.code_stride() as f64,
             };
-        // Rows that cannot be linked are allowed, too.
+        // The allowed rows may include some that have no node.
         let share = (f64::from(survivors) / f64::from(header.linked_rows.max(1))).min(1.0);
         let width = width(header.degree(), share, header.nodes);
         let wider = (2 * k).max((ef as f64 * width) as usize);
@@ -231,16 +231,16 @@ fn ef_for_size(header: &Header, ef: usize, share: f64) -> usize {
     ((ef as f64 * width * (share / MOST_ROWS).min(1.0)) as usize).min(SORTED_BEAM_MAX).max(ef)
 }
 
-/// Candidates that a walk keeps.
+/// Returns the number of candidates that a traversal keeps.
 pub(super) fn effort(header: &Header, k: usize, ef: usize) -> usize {
-    // Some more than k: the last of exactly k candidates would hardly be the k nearest.
+    // A beam of exactly k candidates would rarely hold all of the k nearest.
     let ef = ef.max(k + k / 4);
     // Older files may have no widths for whole codes.
     let ef = widened(k, ef, header.widths).max(ef);
     ef.min(header.nodes as usize).max(1)
 }
 
-/// Nanoseconds to look at one code of a row among others.
+/// Returns the time to score one code in a scan, in nanoseconds.
 fn code_ns(header: &Header) -> f64 {
     let a_byte = if header.codes == CodeKind::Scalar8 { 0.115 } else { 0.14 };
     5.0 + a_byte * header.code_stride() as f64

@@ -1,5 +1,4 @@
-//! What a graph's walk compares instead of whole vectors: how it is declared, and which declarations make sense. Knows no
-//! codes.
+//! The `quantization` option of an index: its values, their stored form, and the metrics that each supports.
 
 use super::format::M_MAX;
 use super::{CodeKind, HnswParams};
@@ -16,7 +15,7 @@ const CODED_DIMS_MIN: u16 = 17;
 /// Codes of a graph's vectors: `WITH (quantization = …)`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Quantization {
-    /// One byte a dimension where that pays: from 17 dimensions on, and not for bits.
+    /// One byte a dimension where that is faster, which is from 17 dimensions on and not for bit vectors.
     #[default]
     Auto,
     /// No codes.
@@ -28,7 +27,7 @@ pub enum Quantization {
 }
 
 impl Quantization {
-    /// What is stored for it; whether it can be is for [`HnswParams::check`] to say.
+    /// Returns the kind of codes to store. [`HnswParams::check`] decides whether the combination is valid.
     pub(super) fn codes(self, metric: Metric, dim: u16, element: Element) -> CodeKind {
         match self {
             Quantization::None => CodeKind::Full,
@@ -42,7 +41,7 @@ impl Quantization {
         }
     }
 
-    /// The number a file holds for it.
+    /// Returns the number that represents this option in a file.
     pub(super) fn to_code(self) -> u8 {
         match self {
             Quantization::Auto => 0,
@@ -52,7 +51,7 @@ impl Quantization {
         }
     }
 
-    /// What a file's number stands for.
+    /// Returns the option that a number in a file represents.
     pub(super) fn from_code(code: u8) -> Option<Quantization> {
         Some(match code {
             0 => Quantization::Auto,
@@ -78,7 +77,7 @@ impl fmt::Display for Quantization {
 impl FromStr for Quantization {
     type Err = Error;
 
-    /// Reads what `Display` writes, in letters of any case. Fails with 22023.
+    /// Parses the output of `Display`, ignoring case. Fails with 22023.
     fn from_str(text: &str) -> Result<Quantization> {
         let lower = text.to_ascii_lowercase();
         let found = match lower.as_str() {
@@ -101,8 +100,8 @@ impl FromStr for Quantization {
 }
 
 impl HnswParams {
-    /// Whether a graph can be built with these: 22023 for an `m` out of bounds and for bits that there are not, 0A000 for
-    /// codes that do not tell this metric.
+    /// Checks that a graph can be built with these parameters. Fails with 22023 if `m` or the number of bits is out of range, and
+    /// with 0A000 if the codes cannot estimate the metric.
     pub fn check(&self, metric: Metric) -> Result<()> {
         let invalid = |what: String| Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, what));
         if !(2..=M_MAX).contains(&self.m) {
@@ -115,7 +114,7 @@ impl HnswParams {
             Quantization::Rabitq(_) if matches!(metric, Metric::L1 | Metric::Jaccard) => {
                 Err(unsuited(self, metric))
             }
-            // What two vectors have in common does not follow from an inner product alone.
+            // The Jaccard distance does not follow from an inner product alone.
             Quantization::Sq8 if metric == Metric::Jaccard => Err(unsuited(self, metric)),
             _ => Ok(()),
         }

@@ -1,5 +1,4 @@
-//! RaBitQ codes of a graph's nodes: made once linking is done, scored by the walk, and what they say of scores. Knows no
-//! links.
+//! Encodes a graph's nodes with RaBitQ after linking, and provides scores and bounds from those codes.
 
 use super::scorers::Scorer;
 use crate::bound_pruning::Sketch;
@@ -8,11 +7,11 @@ use crate::rabitq::{Aim, Centre, Coder, Estimate, Query};
 use crate::{Metric, VectorColumn};
 use quiver_base::Result;
 
-/// What new codes are rotated by; files keep theirs.
+/// The seed of the rotation for new codes. Each file stores its own seed.
 pub(super) const SEED: u64 = 0x5155_4956_4552_0001;
 /// Codes begin at multiples of this.
 const ALIGN: usize = 32;
-/// Vectors whose mean is the centre of all.
+/// The number of sampled vectors whose mean is the centre of the codes.
 const SAMPLE_ROWS: usize = 20_000;
 
 /// Bytes from one node's code to the next.
@@ -20,7 +19,7 @@ pub(super) fn stride(dim: u16, bits: u8) -> usize {
     Coder::bytes_of(dim.into(), bits).next_multiple_of(ALIGN)
 }
 
-/// Makes and asks the codes of a graph, which all have one centre.
+/// Encodes the vectors and the queries of a graph, all relative to one centre.
 #[derive(Clone, Debug)]
 pub(super) struct NodeCoder {
     coder: Coder,
@@ -34,7 +33,7 @@ impl NodeCoder {
         Ok(NodeCoder { coder, centre })
     }
 
-    /// A centre for these rows.
+    /// Returns the centre for these rows, which is the mean of a sample.
     pub(super) fn origin(metric: Metric, vectors: &VectorColumn, rows: &[u32]) -> Vec<f32> {
         let step = rows.len().div_ceil(SAMPLE_ROWS).max(1);
         let vector = |row: &u32| vectors.widened(*row, &mut Vec::new()).to_vec();
@@ -52,12 +51,12 @@ impl NodeCoder {
         bytes
     }
 
-    /// Bits of a dimension.
+    /// The number of bits for each dimension.
     pub(super) fn bits(&self) -> usize {
         self.coder.bits().into()
     }
 
-    /// Turns a query to codes.
+    /// Prepares a query for scoring the codes in `bytes`.
     pub(super) fn ask<'a>(&self, bytes: &'a [u8], stride: usize, query: &[f32]) -> Asked<'a> {
         let query = self.coder.query(query);
         let aim = query.aim(&self.centre);
@@ -85,7 +84,7 @@ impl Asked<'_> {
         self.query.score(self.aim, self.code(node))
     }
 
-    /// Beyond how many deviations no error is.
+    /// The number of standard deviations that an error is guaranteed not to exceed.
     pub(super) fn certain(&self) -> f32 {
         self.query.certain()
     }
@@ -103,11 +102,11 @@ impl Scorer for Asked<'_> {
     }
 }
 
-/// Bounds of scores, some deviations around the estimates.
+/// Bounds each score by a number of standard deviations around its estimate.
 pub(super) struct RabitqPruner<'a, N> {
     pub(super) asked: Asked<'a>,
     pub(super) deviations: f32,
-    /// From row to node.
+    /// Maps a row to its node.
     pub(super) node: N,
 }
 

@@ -1,5 +1,5 @@
-//! Makes every node reachable from the entry point at the lowest level. Pruning can leave nodes that nobody
-//! links to; a search would never find them.
+//! Makes every node reachable from the entry point at the lowest level. Pruning can leave nodes without incoming
+//! links, which a search would never find.
 
 use super::BuildControl;
 use super::format::NO_LINK;
@@ -10,10 +10,10 @@ use super::walk::{Ending, FrozenLinks, beam};
 use super::workers::check_cancel;
 use quiver_base::Result;
 
-/// How many near nodes are asked for a slot.
+/// The number of nearby nodes that are tried for a slot.
 const NEAREST: usize = 64;
 
-/// Links what cannot be reached; returns how many nodes that were.
+/// Adds a link to each unreachable node, and returns the number of added links.
 pub(super) fn repair(
     graph: &mut Graph,
     nodes: u32,
@@ -51,7 +51,7 @@ pub(super) fn repair(
             let slot = reach.free_slot(&graph.links, giver)?;
             (!has_given[giver as usize] || Some(giver) == previous).then_some((giver, slot))
         });
-        // There is always one: of the reachable nodes some are leaves of the tree, with all slots to give.
+        // This always succeeds, because some reachable nodes are leaves of the tree and can give up any slot.
         let giver = spare.or_else(|| {
             let mut reachable = (exhausted..nodes).filter(|other| reach.has(*other));
             reachable.find_map(|giver| Some((giver, reach.free_slot(&graph.links, giver)?)))
@@ -67,7 +67,7 @@ pub(super) fn repair(
     Ok(repaired)
 }
 
-/// All nodes as one of them sees them.
+/// Scores all nodes with one node as the query.
 pub(super) struct Seen<'a, D> {
     pub(super) distances: &'a D,
     pub(super) from: u32,
@@ -89,7 +89,7 @@ impl<D: Distances> Scorer for Seen<'_, D> {
 
 /// A tree of links that reaches every node that can be reached.
 struct Reach {
-    /// The node each was first reached from; itself for the entry point.
+    /// The node from which each node was first reached. The entry point is its own parent.
     parent: Vec<u32>,
     degree: usize,
 }
@@ -112,7 +112,7 @@ impl Reach {
         }
     }
 
-    /// A slot that is free, or whose link the tree does not need: the farthest of those.
+    /// Returns a free slot of a node, or else its last slot whose link the tree does not need.
     fn free_slot(&self, links: &[u32], node: u32) -> Option<usize> {
         let start = node as usize * self.degree;
         let slots = &links[start..start + self.degree];

@@ -1,4 +1,4 @@
-//! Which rows a node stands for, and which node a row has. Knows no vectors.
+//! The mappings between the nodes of a graph and the rows of its segment.
 
 use super::HnswGraph;
 use super::format::{GraphFile, NO_LINK, Section};
@@ -6,10 +6,10 @@ use crate::RowSet;
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-/// More rows than these are many for one vector.
+/// The filter's result is cached for a node with more rows than this.
 const CROWD: usize = 32;
 
-/// Which rows a node stands for.
+/// Maps each node to its rows.
 #[derive(Clone, Copy)]
 pub(super) struct NodeRows<'a> {
     /// Empty when node and row are the same number.
@@ -18,7 +18,7 @@ pub(super) struct NodeRows<'a> {
 }
 
 impl<'a> NodeRows<'a> {
-    /// Of a graph whose nodes are its rows.
+    /// The mapping for a graph whose nodes have the same numbers as its rows.
     pub(super) const SAME: NodeRows<'static> = NodeRows { starts: &[], rows: &[] };
 
     pub(super) fn of(file: &'a GraphFile) -> NodeRows<'a> {
@@ -109,7 +109,7 @@ impl<'a> AllowedNodes<'a> {
     }
 }
 
-/// The node that stands for a row.
+/// Maps each row to its node.
 #[derive(Clone, Copy)]
 pub(super) struct RowNodes<'a> {
     /// `NO_LINK` for a row that no node stands for. Empty when node and row are the same number.

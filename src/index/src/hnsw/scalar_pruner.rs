@@ -1,5 +1,4 @@
-//! What one-byte codes say for certain: bounds of the scores of nodes, from how far each code is from its vector and from
-//! what the query lost when it was rounded. Knows no links.
+//! Computes guaranteed bounds of scores from one-byte codes, using the rounding errors of each code and of the query.
 
 use super::codes::{Codes, MIDDLE, Quantizer};
 use crate::Metric;
@@ -7,8 +6,8 @@ use crate::bound_pruning::{BLOCK, Sketch};
 use crate::distance::prefetch;
 use std::borrow::Cow;
 
-/// Of one node: how long the difference between its vector and what its code stands for is, and how far its code is
-/// from the middle of all codes. Both rounded up.
+/// The error and the reach of a node's code, both rounded up. The error is the distance between the decoded and the original
+/// vector, and the reach is the distance between the code and the middle code.
 pub(super) type CodeError = [f32; 2];
 
 /// A query and the codes of all nodes.
@@ -16,25 +15,25 @@ pub(super) struct ScalarPruner<'a, N> {
     codes: Codes<'a>,
     errors: &'a [CodeError],
     query: Cow<'a, [i8]>,
-    /// From row to node.
+    /// Maps a row to its node.
     node: N,
     is_l2: bool,
     offset: f64,
     factor: f64,
-    /// How large the query's part of an L2 score is, and what it is made of.
+    /// The magnitude of the query's terms in an L2 score, which bounds their floating-point error.
     size: f64,
-    /// Of each unit of a code's distance from the middle, and of each unit of its error: how wrong the score may be.
+    /// The maximum error of a score for each unit of a code's reach, and for each unit of its error.
     per_reach: f64,
     per_error: f64,
-    /// How wrong it may be in any case.
+    /// The part of the maximum error that is the same for all codes.
     always: f64,
-    /// How much of itself a sum of squares may be wrong by, when it is added up in f32.
+    /// The maximum relative error of a sum of squares in f32.
     relative: f64,
 }
 
 impl<'a, N: Fn(u32) -> Option<u32>> ScalarPruner<'a, N> {
-    /// Keeps account, in f64, of what a prepared query lost when it was rounded by [`Quantizer::round`]. For metrics that follow from an inner
-    /// product.
+    /// Computes in f64 the error that [`Quantizer::round`] has introduced into a prepared query. The metric must be one that
+    /// follows from an inner product.
     pub(super) fn new(
         metric: Metric,
         quantizer: &Quantizer,
@@ -54,7 +53,7 @@ impl<'a, N: Fn(u32) -> Option<u32>> ScalarPruner<'a, N> {
             norm += value * value;
         }
         let (lost, length) = (lost.sqrt(), norm.sqrt());
-        // Of sums in f32, one after the other in at least sixteen lanes, as all kernels add.
+        // The error of a sum in f32 over at least sixteen lanes, which is how all kernels add.
         let relative = (prepared.len() as f64 / 16.0 + 16.0) * f64::from(f32::EPSILON);
         let is_l2 = metric == Metric::L2;
         let (offset, factor) = match metric {
@@ -63,8 +62,8 @@ impl<'a, N: Fn(u32) -> Option<u32>> ScalarPruner<'a, N> {
             _ => (-at_middle, unit),
         };
         let weight = if is_l2 { 2.0 } else { 1.0 };
-        // A sum of products of any sign is wrong by its share of the product of both lengths; a length is at most that
-        // of the middle, of the code from there, and of the code's error together.
+        // The error of an inner product is at most `relative` times the product of both lengths. A vector's length is at most
+        // the sum of the middle's length, the code's distance from the middle, and the code's error.
         let share = if is_l2 { 0.0 } else { relative * length };
         ScalarPruner {
             codes,
@@ -83,13 +82,13 @@ impl<'a, N: Fn(u32) -> Option<u32>> ScalarPruner<'a, N> {
         }
     }
 
-    /// Error and reach of a node's code; infinite if nothing is known of it.
+    /// Returns the error and the reach of a node's code, which are infinite if they are unknown.
     #[inline(always)]
     fn error(&self, node: u32) -> [f64; 2] {
         self.errors.get(node as usize).map_or([f64::INFINITY; 2], |pair| pair.map(f64::from))
     }
 
-    /// A number that the score is surely not below: minus infinity if the code says nothing.
+    /// Returns a guaranteed lower bound of the score, or minus infinity if the code gives none.
     #[inline(always)]
     fn lower(&self, product: f64, term: f64, error: f64, reach: f64) -> f64 {
         let score = self.offset + term - self.factor * product;
@@ -101,7 +100,7 @@ impl<'a, N: Fn(u32) -> Option<u32>> ScalarPruner<'a, N> {
             }
             false => score - self.margin(error, reach),
         };
-        // Also false for what is no number.
+        // This is also false for NaN.
         let is_known = score.abs() + error + reach < f64::INFINITY;
         if is_known { lower } else { f64::NEG_INFINITY }
     }
@@ -111,7 +110,7 @@ impl<'a, N: Fn(u32) -> Option<u32>> ScalarPruner<'a, N> {
         self.per_reach * reach + self.per_error * error + self.always
     }
 
-    /// How wrong the distance of a code may be. The term is as good as an f32, and so is where vectors were moved to.
+    /// Returns the maximum error of the squared distance to a code. The term and the centred vectors have the precision of f32.
     #[inline(always)]
     fn l2_margin(&self, term: f64, reach: f64) -> f64 {
         self.per_reach * reach + 4.0 * f64::from(f32::EPSILON) * (term + self.size)
@@ -126,7 +125,7 @@ impl<N: Fn(u32) -> Option<u32>> Sketch for ScalarPruner<'_, N> {
 
     #[inline(always)]
     fn prefetch(&self, node: u32) {
-        // The rest lies close together, in the order of the rows, and comes without being asked for.
+        // The terms and errors are small and in the order of the rows, so the hardware prefetches them.
         prefetch(self.codes.get(node));
     }
 
@@ -152,7 +151,7 @@ impl<N: Fn(u32) -> Option<u32>> Sketch for ScalarPruner<'_, N> {
 
     #[inline(always)]
     fn lowers(&self, nodes: &[u32], lowers: &mut [f64; BLOCK]) {
-        // Beyond the last node the first, again.
+        // The first node pads the block.
         let node = |at: usize| nodes.get(at).or(nodes.first()).copied().unwrap_or(0);
         let (mut products, mut terms) = ([0.0; BLOCK], [0.0; BLOCK]);
         let (mut errors, mut reaches) = ([0.0; BLOCK], [0.0; BLOCK]);

@@ -1,4 +1,4 @@
-//! What walks compare: a query with codes of a byte a dimension or with the vectors themselves. Knows no links.
+//! The scorers that traversals use to compare a query with one-byte codes or with full vectors.
 
 use super::codes::{Codes, Form};
 use super::high_nibbles::UpperError;
@@ -15,19 +15,19 @@ pub(super) enum Precision {
     FullVectors,
 }
 
-/// Compares one fixed thing with points by their number.
+/// Compares a fixed query with points, which are given by their numbers.
 pub(super) trait Scorer {
-    /// Less is nearer. The point exists.
+    /// Returns the score of a point, which must exist. A lower score is nearer.
     fn score(&self, point: u32) -> f32;
-    /// Four at once, which may cost less.
+    /// Scores four points, which may be faster than four separate calls.
     fn scores(&self, points: [u32; 4]) -> [f32; 4] {
         points.map(|point| self.score(point))
     }
-    /// As scores are compared here, one of [`Metric::score`](crate::Metric::score).
+    /// Converts a result of [`Metric::score`](crate::Metric::score) to the scale of this scorer.
     fn limit(&self, score: f32) -> f32 {
         score
     }
-    /// A distance below which scores hardly tell who is nearer.
+    /// The distance below which the scores can hardly order the points.
     fn blurred(&self) -> f32 {
         0.0
     }
@@ -35,23 +35,23 @@ pub(super) trait Scorer {
     fn precision(&self) -> Precision {
         Precision::Codes
     }
-    /// Asks for the memory that `score` will read.
+    /// Prefetches the memory that `score` will read.
     fn prefetch(&self, point: u32);
 }
 
-/// A query against codes, for every metric but L1.
+/// Scores codes against a query, for every metric but L1.
 pub(super) struct ProductScorer<'a> {
     pub(super) codes: Codes<'a>,
     pub(super) query: &'a [i8],
     pub(super) form: Form,
-    /// What is left out of all scores.
+    /// The constant offset that is omitted from all scores.
     pub(super) left_out: f32,
-    /// How wrong scores are, if only high nibbles count.
+    /// The error of the scores, if they use only the high nibbles.
     pub(super) error: Option<UpperError>,
 }
 
 impl ProductScorer<'_> {
-    /// Writes numbers that the scores of candidates are hardly ever below.
+    /// Writes lower bounds that the true scores of the candidates are rarely below.
     pub(super) fn lowers(&self, error: UpperError, candidates: &[Candidate], lowers: &mut [f64; BLOCK]) {
         let score = |candidate: &Candidate| f64::from(candidate.score()) + f64::from(self.left_out);
         lowers.iter_mut().zip(candidates).for_each(|(lower, it)| *lower = error.lower(score(it)));
@@ -70,7 +70,7 @@ impl Scorer for ProductScorer<'_> {
     }
 
     fn limit(&self, score: f32) -> f32 {
-        // What is left out may be large, and then the difference of what both have lost of their digits.
+        // The omitted offset may be large, so a margin covers the rounding errors of both operands.
         score - self.left_out + (score.abs() + self.left_out.abs()) * 1e-6
     }
 
@@ -79,9 +79,10 @@ impl Scorer for ProductScorer<'_> {
     }
 
     fn blurred(&self) -> f32 {
-        // Rounding a query changes a product by about sixteen units for the root of each dimension; eight times that.
+        // Rounding a query changes a product by about 16 units times the square root of the dimensions. The limit is eight times
+        // that error.
         let by_query = |units: f32| units * self.form.factor.abs() * (self.query.len() as f32).sqrt();
-        // A unit of an upper half is sixteen of a whole code.
+        // One unit of a high nibble is sixteen units of a whole code.
         self.error.map_or(by_query(128.0), |error| by_query(8.0).max(error.blurred() as f32))
     }
 
@@ -91,7 +92,7 @@ impl Scorer for ProductScorer<'_> {
     }
 }
 
-/// A query against codes, for L1.
+/// Scores codes against a query, for L1.
 pub(super) struct L1Scorer<'a> {
     pub(super) codes: Codes<'a>,
     pub(super) query: &'a [u8],
@@ -110,10 +111,10 @@ impl Scorer for L1Scorer<'_> {
     }
 }
 
-/// A query against the vectors themselves.
+/// Scores full vectors against a query.
 pub(super) struct FullScorer<'a, R> {
     pub(super) asked: RowScorer<'a>,
-    /// From node to row.
+    /// Maps a node to its row.
     pub(super) row: R,
 }
 

@@ -1,4 +1,4 @@
-//! Memory of walks: which points were visited, what was compared, and candidates. Knows no order of walking.
+//! The reusable working memory of a traversal: its visited points, their scores and its candidates.
 
 use super::rows::AllowedNodes;
 use super::scorers::Scorer;
@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::{Deref, DerefMut};
 
-/// Scratches kept for the next search; more are made and dropped when more searches run at once.
+/// The maximum number of pooled scratches. If more searches run concurrently, the additional scratches are dropped after use.
 const SCRATCHES_MAX: usize = 64;
 
 /// Codes are prefetched this many points ahead of the comparisons.
@@ -21,22 +21,22 @@ const FILLED_WORDS_PER_POINT: usize = 8;
 #[derive(Default)]
 pub(super) struct Scratch {
     visited: Vec<u64>,
-    /// The first `compared` were visited to be compared, in this order; what is behind them is room for more.
+    /// The first `compared` entries are the points to compare, in the order of their visits. The rest is spare capacity.
     touched: Vec<u32>,
     compared: usize,
     /// How many of them have been scored, and how many of the following ones have been prefetched.
     scored: usize,
     prefetched: usize,
-    /// What the same search compared before its last start.
+    /// The number of comparisons of the same search before the current traversal.
     pub(super) compared_before: u64,
     /// How many of the compared points an earlier traversal has scored.
     restored: usize,
     /// Whether the traversal can be [saved](Self::save). It then keeps every scored point in `recorded`.
     is_recording: bool,
     recorded: Vec<Candidate>,
-    /// Visited, but only to be looked through.
+    /// The points that a two-hop traversal has stepped over without comparing them.
     passed: Vec<u32>,
-    /// The first `nearer` are what the last point led to; what is behind them is room, too.
+    /// The first `nearer` entries are the candidates that the last comparison kept. The rest is spare capacity.
     found: Vec<Candidate>,
     nearer: usize,
     /// Candidates of a walk, the nearest first.
@@ -44,11 +44,11 @@ pub(super) struct Scratch {
     /// Candidates to expand, for a walk whose results are not the candidates that it expands.
     pub(super) frontier: BinaryHeap<Reverse<Candidate>>,
     pub(super) nearest: BinaryHeap<Candidate>,
-    /// Room for a rounded query.
+    /// A buffer for a rounded query.
     pub(super) query_i8: Vec<i8>,
-    /// Room for an encoded query.
+    /// A buffer for an encoded query.
     pub(super) query_u8: Vec<u8>,
-    /// Room for a prepared query.
+    /// A buffer for a prepared query.
     pub(super) query_f32: Vec<f32>,
 }
 
@@ -74,7 +74,7 @@ pub(super) enum Origin<'a> {
     Earlier(&'a SavedWalk),
 }
 
-/// A scratch that is kept for the next search when this one is done with it.
+/// A scratch that returns to the pool when it is dropped.
 pub(super) struct Lease(Scratch);
 
 impl Deref for Lease {
@@ -103,7 +103,7 @@ impl Drop for Lease {
 static SCRATCHES: Mutex<Vec<Scratch>> = Mutex::new(Vec::new());
 
 impl Scratch {
-    /// One that was used before, or a new one.
+    /// Takes a scratch from the pool, or creates one.
     pub(super) fn take() -> Lease {
         Scratch::recording_if(false)
     }
@@ -184,15 +184,15 @@ impl Scratch {
         self.nearest.clear();
     }
 
-    /// For so many points more.
+    /// Makes room in `touched` for this many more points.
     fn make_room(&mut self, points: usize) {
         if self.touched.len() < self.compared + points {
             self.touched.resize(2 * (self.compared + points), 0);
         }
     }
 
-    /// Notes a point unless it was visited before, to be compared. There is no telling which of a point's links were, so that a branch would be
-    /// taken for the other one half of the time, which costs more than to write a number in vain. There must be room for it.
+    /// Queues a point for comparison unless it was visited before. `touched` must have room for it. The point is written in
+    /// either case, because a branch would be mispredicted half of the time, which costs more than a needless write.
     #[inline(always)]
     pub(super) fn visit(&mut self, point: u32) {
         self.compared = visit(&mut self.visited, &mut self.touched, self.compared, point);
@@ -203,12 +203,12 @@ impl Scratch {
         points.iter().for_each(|point| self.visit(*point));
     }
 
-    /// Points that were to be compared since the last start.
+    /// The number of points that were queued for comparison since the last start.
     pub(super) fn compared(&self) -> usize {
         self.compared
     }
 
-    /// Points that were to be compared in the whole search, without those of a traversal that it has continued.
+    /// The number of points that the whole search has queued for comparison, without those of a traversal that it has continued.
     pub(super) fn compared_in_all(&self) -> u64 {
         self.compared_before + (self.compared - self.restored) as u64
     }
@@ -316,12 +316,12 @@ impl Scratch {
         self.scored < self.compared
     }
 
-    /// What the last comparison kept.
+    /// The candidates that the last comparison kept.
     pub(super) fn nearer(&self) -> &[Candidate] {
         &self.found[..self.nearer]
     }
 
-    /// The candidates, and what is to be put among them.
+    /// Returns the beam, and the new candidates that are to be inserted into it.
     #[inline(always)]
     pub(super) fn beam_and_nearer(&mut self) -> (&mut Vec<Candidate>, &[Candidate]) {
         (&mut self.beam, &self.found[..self.nearer])

@@ -1,5 +1,4 @@
-//! One search of an opened graph: the way that is planned, the walk over codes, and the comparison of what it
-//! found with the vectors themselves.
+//! Runs one search of an opened graph: follows the plan, traverses or scans the codes, and reranks by the full vectors.
 
 use super::codes::Quantizer;
 use super::depth::{is_out_of_reach, longest_nodes};
@@ -39,7 +38,7 @@ const HIDDEN_FROM_SCAN_MAX: f32 = 0.002;
 /// A code counts as clipped if its error is over this many times that of rounding.
 const CLIPPED_ERROR: f32 = 2.0;
 
-/// What to look for.
+/// The arguments of a search.
 pub(super) struct Question<'a> {
     pub(super) vectors: &'a VectorColumn,
     pub(super) query: &'a [f32],
@@ -50,12 +49,12 @@ pub(super) struct Question<'a> {
 }
 
 impl Question<'_> {
-    /// Rows that can be an answer.
+    /// The number of rows that can be results.
     fn survivors(&self) -> u32 {
         self.allowed.map_or(self.vectors.present(), RowSet::len).min(self.vectors.present())
     }
 
-    /// Whether all rows can: then a walk keeps all nodes.
+    /// Whether all rows are allowed, so that a traversal needs no filter.
     pub(super) fn is_everything(&self) -> bool {
         self.allowed.is_none_or(|allowed| allowed.len() == self.vectors.rows())
     }
@@ -77,7 +76,7 @@ impl Question<'_> {
         }
     }
 
-    /// The way to answer it.
+    /// Chooses the strategy for this search.
     pub(super) fn plan(&self, graph: &HnswGraph) -> Plan {
         let (header, element) = (&graph.file.header, self.vectors.element());
         Plan::new(header, element, self.k, self.effort.ef, self.survivors(), self.effort.rival)
@@ -137,11 +136,11 @@ fn as_planned(graph: &HnswGraph, question: &Question<'_>, plan: Plan) -> SearchO
     let expected = question.allowed.map(|_| plan.expected);
     let wanted = k.min(question.survivors() as usize);
     match outcome {
-        // Beside other segments perhaps none is near enough.
+        // With a rival from other segments, a short result is valid, because few rows may be near enough.
         Some(outcome) if outcome.neighbors.len() >= wanted || question.effort.rival.is_some() => {
             SearchOutcome { expected, ..outcome }
         }
-        // The walk gave up, or found too few: perhaps some of the survivors are NULL, perhaps not.
+        // The traversal gave up or found too few rows. Some allowed rows may be NULL, but only a scan can tell.
         short => {
             let mut outcome = scan();
             outcome.visited += short.map_or(compared, |short| short.visited);
@@ -382,12 +381,12 @@ pub(super) fn merge(neighbors: &mut Vec<Neighbor>, others: Vec<Neighbor>, k: usi
     neighbors.truncate(k);
 }
 
-/// For a pruner that is asked for nodes.
+/// The row-to-node mapping for a pruner that is only given nodes.
 pub(super) fn only_nodes(_row: u32) -> Option<u32> {
     None
 }
 
-/// What codes say of candidates: see [`Sketch::lowers`].
+/// Writes lower bounds for the scores of candidates; see [`Sketch::lowers`].
 pub(super) fn lowers_of(pruner: &impl Sketch, found: &[Candidate], lowers: &mut [f64; BLOCK]) {
     let mut nodes = [0; BLOCK];
     nodes.iter_mut().zip(found).for_each(|(node, candidate)| *node = candidate.point());
@@ -517,8 +516,8 @@ pub(super) fn reranked(
     (neighbors, misses / question.k as f32)
 }
 
-/// What makes half a squared distance of a negative inner product, where all vectors have one length: that to the query if it had this length, too, as how long
-/// it is changes no order.
+/// Returns the offset that turns a negative inner product into a multiple of a squared distance, if all vectors have one length.
+/// That distance is to the query scaled to the same length, which does not change the order. Returns 0 for other graphs.
 fn left_out(header: &Header, query: &[f32]) -> f32 {
     if header.length > 0.0 { (distance::dot(query, query) * header.length).sqrt() } else { 0.0 }
 }
@@ -541,7 +540,7 @@ pub(super) fn origin<'a>(
     }
 }
 
-/// From the top to the node where the walk at the lowest level starts. `None` in a damaged file.
+/// Descends through the upper levels to the node at which the lowest level's traversal starts. Returns `None` in a damaged file.
 fn descend(file: &GraphFile, scorer: &impl Scorer, visited: &mut u64) -> Option<u32> {
     let header = &file.header;
     let (nodes, upper) = (file.numbers(Section::UpperNodes), file.numbers(Section::UpperLinks));

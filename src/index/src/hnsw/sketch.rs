@@ -1,4 +1,4 @@
-//! What a graph's codes, of whichever kind, say of the scores of one query. Knows no links.
+//! Provides bounds for the scores of one query from a graph's codes, whichever kind they are.
 
 use super::codes::{Codes, Layout};
 use super::format::{GraphFile, Section};
@@ -11,27 +11,27 @@ use crate::VectorColumn;
 use crate::bound_pruning::{BLOCK, Sketch};
 use crate::distance;
 
-/// Standard deviations that no error is expected to be beyond: about one in a million is.
+/// The number of standard deviations that only about one error in a million exceeds.
 const LIKELY_DEVIATIONS: f32 = 5.0;
-/// With fewer bits, RaBitQ says next to nothing for certain.
+/// With fewer bits, the guaranteed bounds of RaBitQ are too wide to be useful.
 const CERTAIN_BITS_MIN: usize = 2;
 
-/// What bounds are good for.
+/// How reliable the bounds have to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Certainty {
-    /// Answers that are exact.
+    /// The bounds are guaranteed, as exact results require.
     Certain,
-    /// Answers that may be as approximate as the graph's.
+    /// The bounds may rarely fail, which is enough for approximate results.
     Likely,
 }
 
-/// What codes say; one byte a dimension is always certain.
+/// The bounds from either kind of codes. Those from one-byte codes are always guaranteed.
 pub(super) enum GraphSketch<'a, N> {
     Scalar(ScalarPruner<'a, N>),
     Rabitq(RabitqPruner<'a, N>),
 }
 
-/// Prepares a query. `None` if it is none that codes can say something of, or if they cannot.
+/// Prepares the bounds for a query. Returns `None` if the query is unsuitable or the codes cannot give such bounds.
 pub(super) fn sketch<'a>(
     graph: &'a HnswGraph,
     vectors: &VectorColumn,
@@ -74,13 +74,13 @@ pub(super) fn sketch<'a>(
     }
 }
 
-/// Standard deviations for answers that may be as approximate as the graph's.
+/// Returns the number of standard deviations that the bounds of an approximate search cover.
 pub(super) fn likely(asked: &Asked<'_>) -> f32 {
     asked.certain().min(LIKELY_DEVIATIONS)
 }
 
-/// Whether the graph is one of these vectors, and the query one that can be walked towards: otherwise scores are all NaN or
-/// infinite, and only the rows' order is left to answer by.
+/// Whether the graph matches these vectors and can be searched for the query. With an unsuitable query, all scores are NaN or
+/// infinite, and the order of the rows decides the result.
 pub(super) fn answers(graph: &HnswGraph, vectors: &VectorColumn, query: &[f32]) -> bool {
     let header = &graph.file.header;
     let norm = distance::dot(query, query);
@@ -91,7 +91,7 @@ pub(super) fn answers(graph: &HnswGraph, vectors: &VectorColumn, query: &[f32]) 
         && (header.metric != Metric::Cosine || norm > 0.0)
 }
 
-/// The codes of a byte a dimension that a file has.
+/// Returns the one-byte codes of a file.
 pub(super) fn scalar_codes(file: &GraphFile) -> Codes<'_> {
     let (stride, terms) = (file.header.code_stride(), file.floats(Section::CodeTerms));
     let bytes = file.section(Section::Codes);
@@ -102,7 +102,7 @@ pub(super) fn scalar_codes(file: &GraphFile) -> Codes<'_> {
     }
 }
 
-/// Their high nibbles, where they lie apart.
+/// Returns the high nibbles of the codes, for a file that stores them apart.
 pub(super) fn upper_halves(file: &GraphFile) -> Codes<'_> {
     let terms = file.floats(Section::CodeTerms);
     Codes { layout: Layout::UpperHalves, terms: &terms[..terms.len() / 2], ..scalar_codes(file) }

@@ -1,26 +1,28 @@
-//! How far beyond the nearest that it has found a walk looks. A walk that ends once it has looked from so many candidates goes on for too long where
-//! a query has its neighbours close around it, and ends too soon where many are almost as near. One that ends at some multiple of
-//! the k-th distance finds more by as many comparisons (Al-Jazzazi et al., "Distance Adaptive Beam Search", 2025, arXiv 2505.15636). Which
-//! multiple goes with a number of candidates depends on the vectors, and is measured when a graph is built. Knows no file.
+//! Decides how far beyond its k nearest candidates a traversal continues.
+//!
+//! A fixed number of candidates is too many if the neighbours are close to the query, and too few if many nodes are almost as
+//! near. Stopping at a multiple of the k-th distance gives a higher recall for the same number of comparisons (Al-Jazzazi et al.,
+//! "Distance Adaptive Beam Search", 2025, arXiv 2505.15636). The multiple that corresponds to a number of candidates depends on
+//! the vectors, so the build measures it.
 
 use super::scorers::Scorer;
 use super::scratch::Scratch;
 use super::walk::{Candidate, Ending, FrozenLinks, Links, beam};
 
-/// Nodes that are asked for their neighbours: one of so many, but not more than this.
+/// The sample has one of this many nodes, and at most `SAMPLE_MAX`.
 const SAMPLE_EVERY: u32 = 16;
 const SAMPLE_MAX: u32 = 200;
-/// Neighbours whose distances are compared.
+/// The ranks of the two neighbours whose distances are compared.
 const NEAR: usize = 10;
 const FAR: usize = 40;
-/// The share of `ef` candidates that a walk looks from in any case, and how many times `ef` it may have: queries may be unlike the vectors, of which the sample
-/// is, and begin in a cluster far from theirs, where everything is as far (half of `ef` lost recall there).
+/// The least and the most candidates that a traversal expands, as multiples of `ef`. Queries may differ from the sampled vectors,
+/// and may start in a distant cluster whose nodes are all equally far away. A minimum of half of `ef` loses recall there.
 const LEAST: f64 = 0.75;
 const MOST: usize = 3;
-/// More than these are sorted too slowly, unless `ef` is larger.
+/// A larger beam is too slow to keep sorted, so only a larger `ef` raises this limit.
 const SORTED_MAX: usize = 2048;
 
-/// Where walks find less than this, as among random vectors, all nodes are about equally far apart, and there is no stopping rule.
+/// Below this recall, all nodes are about equally far apart, as random vectors are, and the graph gets no stopping rule.
 const FOUND_LEAST: f64 = 0.95;
 /// A larger graph gets more candidates for that test, because its size alone would make it fail.
 const SMALL_GRAPH_NODES: f64 = 100_000.0;
@@ -30,25 +32,25 @@ const WIDTHS: [(f64, f32); 4] = [(0.985, 1.0), (0.95, 1.2), (0.8, 1.4), (0.0, 1.
 /// The multiple for a graph without a stopping rule, which does not adapt to harder queries.
 const FIXED_WIDTH: f32 = 1.4;
 
-/// What some nodes of a graph see around them.
+/// The measurements around a sample of a graph's nodes.
 #[derive(Debug, Default)]
 pub(super) struct Surroundings {
-    /// By which power of its number a neighbour's distance grows, one power for all; 0 if there is no telling.
+    /// The exponent with which a neighbour's distance grows with its rank, for the whole graph. It is 0 if it is unknown.
     pub(super) growth: f32,
-    /// How many times `ef` candidates walks are to look from.
+    /// The factor by which traversals multiply `ef`.
     pub(super) width: f32,
     pub(super) sample: Vec<Neighbourhood>,
 }
 
-/// A node and some that are near it, the nearest first.
+/// A node and its nearest neighbours, the nearest first.
 #[derive(Debug)]
 pub(super) struct Neighbourhood {
     pub(super) node: u32,
     pub(super) near: Vec<Candidate>,
 }
 
-/// How distances grow around the nodes of a graph, on average; by no power where there is no telling. `seen_from` gives
-/// all nodes' scores as one of them sees them: distances or their squares, once what is left out of them is added.
+/// Measures how distances grow around the nodes of a graph, on average. `seen_from` returns a scorer that has the given node as
+/// its query. Adding `left_out` to its scores must give distances or their squares.
 pub(super) fn surroundings<S: Scorer>(
     links: &FrozenLinks<'_>,
     left_out: f32,
@@ -57,7 +59,7 @@ pub(super) fn surroundings<S: Scorer>(
     let count = (links.points / SAMPLE_EVERY).min(SAMPLE_MAX);
     let mut scratch = Scratch::take();
     let mut around = |node: u32| -> Neighbourhood {
-        // Some more than are asked for, so that these are the nearest. From the node itself: from afar a walk may end among other nodes, who are all as far.
+        // Spare candidates make the nearest ones reliable. From a distant start, a traversal could end among equally far nodes.
         let found = beam(links, &seen_from(node), &[node], FAR + FAR / 4, Ending::LAST, &mut scratch);
         Neighbourhood { node, near: found.iter().filter(|found| found.point() != node).copied().collect() }
     };
@@ -65,7 +67,7 @@ pub(super) fn surroundings<S: Scorer>(
         let distance = |number: usize| around.near.get(number - 1).map(|near| near.score() + left_out);
         let (near, far) = (distance(NEAR)?, distance(FAR)?);
         let power = (far / near).ln() / (FAR as f32 / NEAR as f32).ln();
-        // Not a number, or endless, where vectors repeat; inner products are no distances.
+        // Repeated vectors give NaN or infinity, and inner products that are not distances can be negative.
         (near > 0.0 && power.is_finite()).then_some(f64::from(power))
     };
     let nodes = (0..count).map(|at| (u64::from(at) * u64::from(links.points) / u64::from(count)) as u32);
@@ -77,7 +79,7 @@ pub(super) fn surroundings<S: Scorer>(
         beam(links, &seen_from(node), starts, ef, Ending::LAST, scratch)
     });
     let growth = if found < FOUND_LEAST { 0.0 } else { growth };
-    // A query is no node, whose own links would lead to its neighbours.
+    // The node is hidden, because a real query has no links of its own that lead to its neighbours.
     let ending =
         Ending { stopping_rule: Some(StoppingRule::new(growth, NEAR, FAR, left_out, 0.0)), ..Ending::LAST };
     let recall = found_from_afar(&sample, |node, starts, scratch| {
@@ -133,8 +135,8 @@ fn found_from_afar(
     if wanted == 0 { 1.0 } else { found as f64 / wanted as f64 }
 }
 
-/// The power by which walks around all of these nodes look from as many candidates as if each had the same number of them. It is below the
-/// mean: where neighbours' distances hardly grow, a little more of it holds many more of them.
+/// Returns the exponent at which traversals around the sampled nodes expand as many candidates in total as fixed beams would. It
+/// is below the mean, because where distances hardly grow, a slightly larger radius holds many more nodes.
 fn common(powers: &[f64]) -> f32 {
     let times = FAR as f64 / NEAR as f64;
     let candidates = |power: f64| -> f64 {
@@ -149,33 +151,33 @@ fn common(powers: &[f64]) -> f32 {
     low as f32
 }
 
-/// Where a walk ends for those who want the k nearest.
+/// Decides where a traversal for the k nearest nodes ends.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StoppingRule {
-    /// The neighbour whose distance counts.
+    /// The rank of the neighbour whose distance sets the limit.
     pub(super) k: usize,
-    /// Candidates that are looked from however far they are.
+    /// The number of candidates that are expanded regardless of their distance.
     pub(super) least: usize,
-    /// Candidates that are kept, at most.
+    /// The maximum number of candidates in the beam.
     pub(super) most: usize,
-    /// As many as are looked from where there is no stopping rule.
+    /// The number of candidates that are expanded if the rule does not apply.
     ef: usize,
-    /// How many times as far as the k-th neighbour others may be.
+    /// The limit, as a multiple of the k-th neighbour's distance.
     factor: f32,
-    /// What makes distances of scores.
+    /// The offset that turns a score into a distance.
     left_out: f32,
-    /// Nearer than this codes hardly tell who is the nearest.
+    /// The distance below which the codes can hardly order the nodes.
     blurred: f32,
 }
 
 impl StoppingRule {
-    /// Of a walk that looks from `ef` candidates, wherever they are.
+    /// Returns the rule for a traversal that expands `ef` candidates regardless of their distances.
     pub(super) fn none(ef: usize) -> StoppingRule {
         StoppingRule { k: usize::MAX, least: ef, most: ef, ef, factor: 1.0, left_out: 0.0, blurred: 0.0 }
     }
 
-    /// Of one that looks from `ef` candidates on average, where neighbours' scores grow by this power. `left_out` is what distances have and scores
-    /// have not.
+    /// Returns the rule for a traversal that expands `ef` candidates on average, if distances grow with the exponent `growth`.
+    /// `left_out` is the offset that turns a score into a distance.
     pub(super) fn new(growth: f32, k: usize, ef: usize, left_out: f32, blurred: f32) -> StoppingRule {
         if growth <= 0.0 || k == 0 || k >= ef {
             return StoppingRule::none(ef);
@@ -191,27 +193,27 @@ impl StoppingRule {
         }
     }
 
-    /// This rule widened for a walk over all nodes, of which only `share` count: the others stand between those that do.
+    /// Widens the rule for a traversal in which only `share` of the nodes are allowed, because the others also fill the beam.
     pub(super) fn among(self, share: f64) -> StoppingRule {
         let wider = |candidates: usize| (candidates as f64 / share.min(1.0)) as usize;
         let ef = wider(self.ef);
         StoppingRule { least: wider(self.least), most: wider(self.most).min(SORTED_MAX.max(ef)), ef, ..self }
     }
 
-    /// Whether it is any nearer than the last candidate.
+    /// Whether the rule can stop a traversal before its last candidate.
     pub(super) fn ends_early(&self) -> bool {
         self.k < usize::MAX
     }
 
-    /// The score beyond which nothing is looked from while the k-th neighbour has this one. `None` where as many as without a stopping rule are to be
-    /// compared in full, as codes do not tell them apart.
+    /// Returns the score beyond which no candidate is expanded, given the k-th neighbour's score. Returns `None` if the codes
+    /// cannot order such near nodes. As many candidates as without a stopping rule must then be compared in full.
     #[inline(always)]
     pub(super) fn beyond(&self, kth: f32) -> Option<f32> {
         let distance = kth + self.left_out;
         (distance > self.blurred).then_some(distance * self.factor - self.left_out)
     }
 
-    /// What is left of it then.
+    /// Returns the rule with a fixed number of candidates, which applies after `beyond` has returned `None`.
     pub(super) fn lifted(&self) -> StoppingRule {
         StoppingRule::none(self.ef)
     }

@@ -1,16 +1,17 @@
-//! A walk among the points that a filter lets through. The others are not compared with the query: what they are linked to stands in their place
-//! (ACORN: Patel et al., "Performant and Predicate-Agnostic Search Over Vector Embeddings and Structured Data", 2024). Where a tenth of all points is
-//! allowed this compares a fifth of what a walk through all of them does. Knows no file.
+//! A filtered traversal that compares only the allowed points, and steps over the others to their neighbours (ACORN: Patel et
+//! al., "Performant and Predicate-Agnostic Search Over Vector Embeddings and Structured Data", 2024). If a tenth of the points is
+//! allowed, it needs a fifth of the comparisons of a traversal over all points.
 
 use super::rows::AllowedNodes;
 use super::scorers::Scorer;
 use super::scratch::{Origin, Scratch};
 use super::walk::{Candidate, Ending, FrozenLinks, nth, sorted_walk};
 
-/// Points two links away that a point must have for each that is allowed, or the allowed ones hardly hold together.
+/// The expected number of allowed points within two links that is needed to keep the allowed points connected.
 const NEIGHBOURHOOD_MIN: f64 = 30.0;
-/// Allowed points that are to be found two links from where a walk starts, which is near the query. If what a filter leaves lies elsewhere, it is met
-/// at its rim, of which a walk finds a part: of verbs near nouns 93 to 96 % where there are fewer than this, otherwise 99 %.
+/// The number of allowed points that must lie within two links of the start, which is near the query. If the allowed rows lie
+/// elsewhere, the traversal finds only a part of their border. With queries for nouns and a filter for verbs, the recall is 93 to
+/// 96 % below this number, and 99 % otherwise.
 const NEAR_MIN: usize = 16;
 
 /// An expansion stops following second links once it has this many new points for each link that a point may have. A lower bound
@@ -28,12 +29,12 @@ pub(super) fn width(degree: usize, share: f64, nodes: u32) -> f64 {
     for_share * (f64::from(nodes) / WIDTH_NODES).max(1.0).sqrt().sqrt()
 }
 
-/// Whether a walk may look past what is not allowed, if this share of the points is.
+/// Whether the allowed points stay connected for a two-hop traversal if they make up this share of the graph.
 pub(super) fn holds_together(degree: usize, share: f64) -> bool {
     share * (degree * degree) as f64 >= NEIGHBOURHOOD_MIN
 }
 
-/// Finds about the `ef` nearest of the allowed points, the nearest first. `None` if there are few where it starts.
+/// Finds approximately the `ef` nearest allowed points, the nearest first. Returns `None` if too few are near the start.
 pub(super) fn two_hop_beam<'s>(
     links: &FrozenLinks<'_>,
     scorer: &impl Scorer,

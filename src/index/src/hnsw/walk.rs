@@ -1,5 +1,5 @@
-//! Walking links towards a query: greedy, with a beam, and with a beam that keeps only allowed points. Works on
-//! a frozen graph and on one that is being built.
+//! The traversals of one graph level: greedy search, beam search, and beam search with a filter. They work on a finished graph
+//! and on one that is being built.
 
 use super::format::NO_LINK;
 use super::plan::Patience;
@@ -12,17 +12,17 @@ use std::collections::BinaryHeap;
 
 /// Links of one level.
 pub(super) trait Links {
-    /// Points on the level; every one is below this.
+    /// The number of points on the level. Every point's number is below it.
     fn points(&self) -> u32;
-    /// Links of a point, at most.
+    /// The maximum number of links of a point.
     fn degree(&self) -> usize;
     /// Calls `visit` with each point linked from `point`.
     fn each(&self, point: u32, visit: impl FnMut(u32));
-    /// Asks for the memory that `each` will read.
+    /// Prefetches the memory that `each` will read.
     fn prefetch(&self, point: u32);
 }
 
-/// Links of one level as they lie in a file.
+/// The links of one level in the layout of a file.
 pub(super) struct FrozenLinks<'a> {
     pub(super) links: &'a [u32],
     pub(super) degree: usize,
@@ -30,7 +30,7 @@ pub(super) struct FrozenLinks<'a> {
 }
 
 impl FrozenLinks<'_> {
-    /// The points that are linked from a point. The list also ends at a link that a damaged file sends nowhere.
+    /// The points that are linked from a point. In a damaged file, the list also ends at a link that is out of range.
     #[inline(always)]
     pub(super) fn of(&self, point: u32) -> impl Iterator<Item = u32> {
         let (start, points) = (point as usize * self.degree, self.points);
@@ -67,7 +67,7 @@ impl Links for FrozenLinks<'_> {
 pub(super) struct Candidate(u64);
 
 impl Candidate {
-    /// Before and behind all others.
+    /// `FIRST` sorts before all other candidates, and `LAST` after them.
     pub(super) const FIRST: Candidate = Candidate(0);
     pub(super) const LAST: Candidate = Candidate(u64::MAX);
 
@@ -75,7 +75,7 @@ impl Candidate {
     pub(super) fn new(score: f32, point: u32) -> Candidate {
         debug_assert!(point < NO_LINK / 2);
         let bits = score.to_bits();
-        // Makes unsigned order the order of floats; NaN of either sign is turned into the largest.
+        // Maps the order of floats to that of unsigned integers. A NaN of either sign becomes the largest value.
         let flipped = (bits.cast_signed() >> 31).cast_unsigned() | 1 << 31;
         let order = (bits ^ flipped) | u32::from(score.is_nan()).wrapping_neg();
         Candidate(u64::from(order) << 32 | u64::from(point) << 1)
@@ -108,13 +108,13 @@ impl Candidate {
     }
 }
 
-/// Candidates that cost as little to count as one costs to look from.
+/// Testing this many candidates against a filter costs about as much as expanding one.
 const COUNTED_EACH: usize = 64;
 
 /// A walk expands its next candidate while this many points still wait for their codes. That costs under 1 % more comparisons.
 const DEFERRED: usize = 8;
 
-/// Follows the best link until none is better. Returns where it ends, and counts comparisons.
+/// Follows the best link until none is better. Returns the final point, and adds its comparisons to `compared`.
 pub(super) fn greedy(links: &impl Links, scorer: &impl Scorer, start: u32, compared: &mut u64) -> u32 {
     let (mut best, mut best_score) = (start, scorer.score(start));
     loop {
@@ -142,20 +142,20 @@ pub(super) fn greedy(links: &impl Links, scorer: &impl Scorer, start: u32, compa
     }
 }
 
-/// When a walk ends before it has looked from all of its candidates.
+/// The conditions that end a traversal before it has expanded all of its candidates.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ending {
-    /// Others have nearer ones: what is farther ends it, once so many nearer ones have been looked from.
+    /// The k-th score of other segments. A farther candidate ends the traversal once `looked_from` nearer ones are expanded.
     pub(super) rival: f32,
     pub(super) looked_from: usize,
     /// If set, the traversal expands this many candidates for each one that is nearer than the rival, in addition to `looked_from`.
     pub(super) per_nearer: Option<f32>,
-    /// Where it ends by what it has found itself.
+    /// The rule that ends the traversal by the distances of its own candidates.
     pub(super) stopping_rule: Option<StoppingRule>,
 }
 
 impl Ending {
-    /// Not before the last.
+    /// Expands all candidates.
     pub(super) const LAST: Ending =
         Ending { rival: f32::INFINITY, looked_from: 0, per_nearer: None, stopping_rule: None };
 
@@ -183,7 +183,7 @@ impl Ending {
     }
 }
 
-/// Finds about the `ef` nearest points, the nearest first, from one or some that are near already.
+/// Finds approximately the `ef` nearest points, the nearest first, beginning at the points in `starts`.
 pub(super) fn beam<'s>(
     links: &impl Links,
     scorer: &impl Scorer,
@@ -222,7 +222,7 @@ pub(super) fn beam_of_some<'s>(
 ) -> &'s [Candidate] {
     scratch.begin(links, origin);
     let gather = |scratch: &mut Scratch, point| scratch.gather(links, point);
-    // While there are too few: after how many steps they are counted again. The more were looked at, the later.
+    // While fewer than k candidates pass, they are counted again only after this many steps, which grow with the beam.
     let pause = Cell::new(0);
     let kth = |beam: &[Candidate], k: usize| {
         if pause.get() > 1 {
@@ -243,13 +243,14 @@ pub(super) fn beam_of_some<'s>(
     &scratch.beam[..kept]
 }
 
-/// Where the k-th candidate is that counts, if all do.
+/// Returns the position of the k-th candidate for a traversal without a filter.
 pub(super) fn nth(beam: &[Candidate], k: usize) -> Option<usize> {
     (k <= beam.len()).then(|| k - 1)
 }
 
-/// Walks on from the points that were visited. `gather` visits what another one leads to, `kth` says where the k-th candidate is that counts. The candidates
-/// are one sorted array: up to a thousand or so, moving its tail costs less than a heap does.
+/// Continues a beam search from the visited points. `gather` visits the neighbours of a point, and `kth` returns the position of
+/// the k-th allowed candidate. The beam is one sorted array, because up to about a thousand candidates, moving its tail costs
+/// less than a heap.
 #[inline(always)]
 pub(super) fn sorted_walk<'s>(
     links: &impl Links,
@@ -265,7 +266,8 @@ pub(super) fn sorted_walk<'s>(
         scratch.sort_beam(stopping_rule.most);
     }
     let (mut deferred, mut next) = (0, 0);
-    // Behind it nothing is looked from; and the place that says so. Until the k-th is known nothing is too far.
+    // No candidate after `beyond` is expanded, and `counts` is the position of the k-th candidate, which sets that limit.
+    // Until the k-th is known, no candidate is too far.
     let mut beyond = if stopping_rule.ends_early() { Candidate::LAST } else { Candidate::FIRST };
     let mut counts = usize::MAX;
     loop {
@@ -278,7 +280,7 @@ pub(super) fn sorted_walk<'s>(
         scratch.compare(scorer, deferred, limit);
         let (beam, nearer) = scratch.beam_and_nearer();
         let lowest_insert = insert(beam, nearer, stopping_rule.most, |place, point| {
-            // It may well be the next to be looked from.
+            // This candidate is likely to be expanded next.
             if place <= next + 1 {
                 links.prefetch(point);
             }
@@ -325,7 +327,7 @@ pub(super) fn sorted_walk<'s>(
     &scratch.beam[..scratch.beam.len().min(ef)]
 }
 
-/// Puts candidates in their places, of which there are so many. Returns the first that was taken.
+/// Inserts candidates into a sorted beam of at most `most` entries. Returns the lowest position of an insertion.
 #[inline(always)]
 fn insert(
     beam: &mut Vec<Candidate>,
@@ -349,8 +351,8 @@ fn insert(
     first
 }
 
-/// Finds about the `ef` nearest of the points that `keep` lets through, the nearest first, walking through all.
-/// Gives up with `None` when its patience is at an end. Of the ending, only the rival applies.
+/// Finds approximately the `ef` nearest points that pass `keep`, the nearest first, by a traversal over all points. Returns
+/// `None` if it exceeds the limits of `patience`. Of the ending, only the rival applies.
 pub(super) fn filtered_beam(
     links: &impl Links,
     scorer: &impl Scorer,

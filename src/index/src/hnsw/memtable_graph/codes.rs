@@ -1,5 +1,5 @@
-//! Codes of rows that come a few at a time, a byte a dimension, each row with a scale of its own: nothing has to be learned from others first. Read while
-//! more are added.
+//! The one-byte codes of a memtable's rows, which can be read while more are added. Each row has its own scale, so no ranges have
+//! to be learned from other rows first.
 
 use crate::Metric;
 use crate::distance::{self, prefetch};
@@ -11,7 +11,7 @@ use crate::row_codes::{MIDDLE, round_row};
 use quiver_base::{MemoryBudget, Reservation, Result};
 use std::sync::{Arc, OnceLock};
 
-/// Bytes behind each code.
+/// The number of bytes that follow each code.
 const BEHIND: usize = 8;
 
 /// Codes by row.
@@ -19,36 +19,37 @@ const BEHIND: usize = 8;
 pub(super) struct Codes {
     metric: Metric,
     dim: usize,
-    /// Bytes of a code, and from one to the next.
+    /// The length of a code, and the bytes from one code to the next.
     len: usize,
     stride: usize,
-    /// Rows of a block are two to this power.
+    /// The base-2 logarithm of the rows in a block.
     block_bits: u32,
     blocks: Box<[OnceLock<Block>]>,
-    /// What is taken from each vector where only differences count, as these may be small beside it: the median of the first block by each dimension.
+    /// The offset that is subtracted from each vector if the metric depends only on differences, which may be small compared with
+    /// it. It is the median of the first block in each dimension.
     origin: OnceLock<Vec<f32>>,
     memory: Arc<MemoryBudget>,
 }
 
 #[derive(Debug)]
 struct Block {
-    /// What others are compared with: each row's code, and behind it the first two numbers that are known of it, which are always read with it.
+    /// Each row's code, followed by its scale and its squared length, because every comparison reads these together.
     codes: Box<[u8]>,
-    /// What is compared with others: the same codes without what was added.
+    /// The same codes as signed bytes, for using a row as the query.
     queries: Box<[i8]>,
     measures: Box<[Measures]>,
     _memory: Reservation,
 }
 
-/// What is known of a row.
+/// The measurements of a row's code.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Measures {
     is_known: bool,
-    /// A step of its code.
+    /// The value of one step of the code.
     scale: f32,
-    /// The square of its length.
+    /// The squared length of the prepared vector.
     square: f32,
-    /// How long what rounding lost of it is.
+    /// The length of the rounding error.
     lost: f32,
     /// The sum of the steps of the row's code.
     sum: i32,
@@ -85,12 +86,12 @@ impl Codes {
         (self.blocks.len() as u32) << self.block_bits
     }
 
-    /// Rows that are added at once.
+    /// The number of rows that are added together.
     pub(super) fn block_rows(&self) -> u32 {
         1 << self.block_bits
     }
 
-    /// The row's place in its block.
+    /// The row's position in its block.
     #[inline(always)]
     fn place(&self, row: u32) -> usize {
         (row & (self.block_rows() - 1)) as usize
@@ -121,7 +122,7 @@ impl Codes {
             behind[4..8].copy_from_slice(&measures.square.to_le_bytes());
             queries.extend(code.iter().map(|code| code.wrapping_sub(MIDDLE) as i8));
         }
-        // Nobody else adds any.
+        // Only one thread adds blocks.
         place.get_or_init(|| Block {
             codes: codes.into(),
             queries: queries.into(),
@@ -131,7 +132,7 @@ impl Codes {
         Ok(())
     }
 
-    /// The mean would follow a single row that is far from all others, and take the origin away from these.
+    /// Returns the median in each dimension. A single outlier would pull the mean away from all other rows.
     fn middle(&self, vectors: &[Option<&[f32]>]) -> Vec<f32> {
         let mut middle = vec![0.0; self.dim];
         if self.metric == Metric::InnerProduct {
@@ -152,7 +153,7 @@ impl Codes {
         middle
     }
 
-    /// Brings a vector into the form that is rounded.
+    /// Prepares a vector for rounding.
     pub(super) fn prepare(&self, vector: &[f32], out: &mut Vec<f32>) {
         prepare(self.metric, vector, out);
         out.iter_mut().zip(self.origin.get().into_iter().flatten()).for_each(|(x, origin)| *x -= origin);
@@ -160,13 +161,13 @@ impl Codes {
 
     fn round(&self, prepared: &[f32], code: &mut [u8]) -> Option<Measures> {
         let square = distance::dot(prepared, prepared);
-        // Rows may lie where differences are taken from.
+        // A row may lie exactly at the origin.
         let (scale, lost) = if square == 0.0 { (0.0, 0.0) } else { round_row(prepared, code)? };
         let sum = code.iter().map(|code| i32::from(*code) - i32::from(MIDDLE)).sum();
         Some(Measures { scale, square, lost, sum, is_known: true })
     }
 
-    /// Whether a row has a code that says something.
+    /// Whether a row has a usable code.
     pub(super) fn is_known(&self, row: u32) -> bool {
         self.measures(row).is_known
     }
@@ -185,7 +186,7 @@ impl Codes {
         self.blocks.get((row >> self.block_bits) as usize)?.get()
     }
 
-    /// A row's code and what is behind it.
+    /// A row's code with the bytes that follow it.
     #[inline(always)]
     fn coded(&self, row: u32) -> &[u8] {
         let start = self.place(row) * self.stride;
@@ -197,7 +198,7 @@ impl Codes {
         self.block(row).map_or(Measures::default(), |block| block.measures[self.place(row)])
     }
 
-    /// A row as others are compared with it.
+    /// Returns a row as a query.
     #[inline(always)]
     pub(super) fn asked_by(&self, row: u32) -> Asked<'_> {
         let start = self.place(row) * self.len;
@@ -205,13 +206,13 @@ impl Codes {
         Asked { codes: self, query: query.unwrap_or_default(), measures: self.measures(row) }
     }
 
-    /// A prepared query, rounded into `room`. `None` if codes say nothing of it.
+    /// Rounds a prepared query into `room`. Returns `None` if the codes cannot estimate its scores.
     pub(super) fn ask<'a>(&'a self, prepared: &[f32], room: &'a mut Vec<i8>) -> Option<Asked<'a>> {
         if prepared.len() != self.dim {
             return None;
         }
         let mut codes = vec![MIDDLE; self.len];
-        // All inner products with zeros are alike.
+        // A zero query has the same inner product with every row.
         let says = |measures: &Measures| measures.scale > 0.0 || self.metric != Metric::InnerProduct;
         let measures = self.round(prepared, &mut codes).filter(says)?;
         room.clear();
@@ -220,7 +221,7 @@ impl Codes {
     }
 }
 
-/// What rows are compared with: a query, or another row.
+/// A rounded query or row, against which rows are scored.
 pub(super) struct Asked<'a> {
     codes: &'a Codes,
     query: &'a [i8],
@@ -236,13 +237,13 @@ impl Asked<'_> {
         let product = own.scale * scale * (product - i32::from(MIDDLE) * own.sum) as f32;
         match self.codes.metric {
             Metric::L2 => own.square + square - 2.0 * product,
-            // Of directions: half of the square between their ends.
+            // For unit vectors, the cosine distance is half of the squared Euclidean distance.
             Metric::Cosine => (own.square + square) / 2.0 - product,
             _ => -product,
         }
     }
 
-    /// The standard deviation of what rounding does to a row's score: what is lost has no direction.
+    /// Returns the standard deviation of a row's score, assuming that rounding errors have no preferred direction.
     pub(super) fn error(&self, row: u32) -> f32 {
         let (own, other) = (&self.measures, self.codes.measures(row));
         let lost = own.lost * other.square.sqrt() + other.lost * own.square.sqrt();
