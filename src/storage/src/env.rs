@@ -81,7 +81,8 @@ impl StorageEnv {
         self.deletion_guard.get_or_init(|| guard);
     }
 
-    /// Says whether a replica may run another release. While one may, new segments get manifest entries that earlier releases can read.
+    /// Says whether a replica may run another release. While one may, new segments get manifest entries that earlier releases can
+    /// read.
     pub fn set_mixed_releases(&self, are_mixed: bool) {
         self.has_mixed_releases.store(are_mixed, Ordering::Relaxed);
     }
@@ -147,8 +148,8 @@ pub struct StorageOptions {
     pub range_cache_bytes: usize,
     /// The number of segment files that stay open while they are not being read. Each is a memory mapping.
     pub open_files_max: usize,
-    /// Objects of this many bytes or more are not fetched ahead, and such vectors stay in a remote store however often an `ivfflat`
-    /// index searches them.
+    /// Objects of this many bytes or more are not fetched ahead, and such vectors stay in a remote store however often an
+    /// `ivfflat` index searches them.
     pub cold_bytes_min: u64,
     /// How long a shard must go without writes before background maintenance brings its data into its final form.
     pub settle_after: Duration,

@@ -35,8 +35,8 @@ pub trait RowFilter: Any + Send + Sync + Debug {
     fn alternatives(&self) -> &[Vec<Constraint>] {
         &[]
     }
-    /// The [alternatives](RowFilter::alternatives) if the expressions of indexes count as columns. Empty if the predicate has none
-    /// of these expressions.
+    /// The [alternatives](RowFilter::alternatives) if the expressions of indexes count as columns. Empty if the predicate has
+    /// none of these expressions.
     fn computed_alternatives(&self, _layout: &TableLayout) -> Vec<Vec<Constraint>> {
         Vec::new()
     }
@@ -60,8 +60,8 @@ pub trait RowFilter: Any + Send + Sync + Debug {
     fn cache_key(&self) -> Option<&str>;
 }
 
-/// A filter that reads fields of documents as if they were columns. Segments keep their values, so that the next filter on a field
-/// parses no document.
+/// A filter that reads fields of documents as if they were columns. Segments keep their values, so that the next filter on a
+/// field parses no document.
 #[derive(Debug)]
 pub struct FieldFilter {
     /// The fields.

@@ -15,7 +15,8 @@ const HELPERS_PER_CALL: usize = 15;
 /// The jobs that may wait in a [`BackgroundQueue`].
 const WAITING_MAX: usize = 1024;
 
-/// Runs pieces of work concurrently, so that they wait for their round trips together. The results are in the order of the pieces.
+/// Runs pieces of work concurrently, so that they wait for their round trips together. The results are in the order of the
+/// pieces.
 pub(crate) fn overlapped<T: Send>(pieces: usize, work: impl Fn(usize) -> Result<T> + Sync) -> Result<Vec<T>> {
     let (next, flag) = (AtomicUsize::new(0), interrupt_flag());
     let take = &|| -> Result<Vec<(usize, T)>> {

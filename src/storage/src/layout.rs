@@ -91,8 +91,8 @@ pub struct TableLayout {
     pub columns: Vec<ColumnDef>,
     /// The highest id that the table has given to a column, which may have been dropped since.
     pub last_column: Option<ColumnId>,
-    /// A digest of the columns' missing values. It belongs to the key of whatever is cached from a column, because an id alone may stand
-    /// for different columns: after a rollback of ADD COLUMN, or in two clones that share a segment.
+    /// A digest of the columns' missing values. It belongs to the key of whatever is cached from a column, because an id alone
+    /// may stand for different columns: after a rollback of ADD COLUMN, or in two clones that share a segment.
     pub missing_digest: u64,
     /// Vector indexes.
     pub vector_indexes: Vec<VectorIndexDef>,

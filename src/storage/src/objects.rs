@@ -163,7 +163,7 @@ impl Objects {
         Ok(objects)
     }
 
-    /// [`Objects::open_with`] for a store that may refuse to delete or overwrite objects. It only checks that the store can be listed.
+    /// [`Objects::open_with`] for a store that may refuse to delete or overwrite objects. It checks only that listing works.
     pub fn open_to_append(url: &str, options: ObjectsOptions) -> Result<Arc<Objects>> {
         let objects = Objects::open_unprobed(url, options, |root| LocalStore::open(root, Arc::new(RealFs)))?;
         if let Store::Remote(store) = &objects.store {
@@ -450,7 +450,7 @@ impl Objects {
         self.delete_unless_held([path.to_owned()])
     }
 
-    /// As [`Objects::delete`] for several objects, with few requests where the store allows it. After an error, any of them may be left.
+    /// As [`Objects::delete`] for several objects, in few requests if the store allows it. After an error, any may remain.
     pub fn delete_unless_held(&self, paths: impl IntoIterator<Item = String>) -> Result<()> {
         let mut paths = Vec::from_iter(paths);
         paths.iter().try_for_each(|path| check_path(path))?;
@@ -543,8 +543,8 @@ fn check_len(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Verifies a mapped file. Its rows or full vectors then become the first pages that the kernel evicts. A pass over a table that exceeds
-/// the page cache would otherwise displace its indexes, of which a search reads a hundred times as many pages.
+/// Verifies a mapped file. Its rows or full vectors then become the first pages that the kernel evicts. A pass over a table that
+/// exceeds the page cache would otherwise displace its indexes, of which a search reads a hundred times as many pages.
 fn check_mapped(object: &ObjectRef, mapped: &Mapped) -> Result<()> {
     let crc = mapped.crc32c();
     #[cfg(target_os = "linux")]

@@ -1,4 +1,5 @@
-//! The random numbers in the ids of segments and the names of objects. A simulation can make them repeat, because they end up in its log.
+//! The random numbers in the ids of segments and the names of objects. A simulation can make them repeat, because they end up in
+//! its log.
 
 /// A random number that is almost certainly unique.
 pub(crate) fn unique() -> u64 {

@@ -1,5 +1,5 @@
-//! Nearest-neighbour searches: their queries and results, and the search of one part of a shard. [`table`] combines the parts of all
-//! shards. Rows whose vector is NULL come after all others, as PostgreSQL sorts them.
+//! Nearest-neighbour searches: their queries and results, and the search of one part of a shard. [`table`] combines the parts of
+//! all shards. Rows whose vector is NULL come after all others, as PostgreSQL sorts them.
 
 mod allowed;
 mod cold;

@@ -340,9 +340,9 @@ impl Shard {
         })
     }
 
-    /// As [`Shard::run_job`], but `work` has another process do a job over segments. Until it returns, neither the job's inputs nor the objects
-    /// that it writes are deleted. Its key files are brought into the cache, and its other objects too if this node `searches` the table
-    /// and has cached most of the input.
+    /// As [`Shard::run_job`], but `work` has another process do a job over segments. Until it returns, neither the job's inputs
+    /// nor the objects that it writes are deleted. Its key files are brought into the cache, and its other objects too if this
+    /// node `searches` the table and has cached most of the input.
     pub fn run_job_elsewhere(
         &self,
         job: &Job,
@@ -355,7 +355,8 @@ impl Shard {
             let (publish, objects) =
                 (work(JobInputs::of(job, version, as_of, Sizing::of(&self.env))?)?, &self.env.objects);
             publish.objects().into_iter().try_for_each(|object| objects.fetch_missing(object))?;
-            // A job that runs here leaves its objects in the cache. Writers look keys up in them, and must not wait for the store.
+            // A job that runs here leaves its objects in the cache. Writers look keys up in them, and must not wait for the
+            // store.
             match searches && self.has_cached_most_of(job, version) {
                 true => self.prefetch(publish.objects().into_iter())?,
                 false => self.prefetch(publish.key_objects())?,
@@ -364,8 +365,8 @@ impl Shard {
         })
     }
 
-    /// Whether most of the rows that a job reads are in this node's cache. Segments that another node has uploaded are not, until they are
-    /// read here.
+    /// Whether most of the rows that a job reads are in this node's cache. Segments that another node has uploaded are not, until
+    /// they are read here.
     fn has_cached_most_of(&self, job: &Job, version: &Version) -> bool {
         let JobInput::Segments(ids) = &job.input else { return true };
         let inputs = ids.iter().filter_map(|id| version.segment(*id)).map(|sealed| &sealed.meta().data);

@@ -126,7 +126,8 @@ impl Version {
         }
         let Some((at, _)) = self.sealed_slot(row) else { return Ok(self.memtable.position(row).is_some()) };
         let Some(dead) = self.segments[at].segment.deletes()? else { return Ok(true) };
-        // A bitmap has only rows that no current snapshot sees, and the caller has seen this one. So a failed read must not hide it.
+        // A bitmap has only rows that no current snapshot sees, and the caller has seen this one. So a failed read must not hide
+        // it.
         let position = self.segments[at].segment.position(row).ok().flatten();
         Ok(position.is_none_or(|position| !dead.contains(position)))
     }

@@ -19,8 +19,8 @@ thread_local! {
     static CROWDED_VALUES: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The values that this thread has decoded so far, in whole blocks, to read a few rows while the cache was full. Such a block is likely to
-/// be evicted before it is used again, so a reader of many scattered rows is better off with a scan.
+/// The values that this thread has decoded so far, in whole blocks, to read a few rows while the cache was full. Such a block is
+/// likely to be evicted before it is used again, so a reader of many scattered rows is better off with a scan.
 pub fn values_decoded_without_room() -> usize {
     CROWDED_VALUES.get()
 }

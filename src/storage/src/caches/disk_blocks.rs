@@ -1,5 +1,5 @@
-//! The disk tier of the block cache: one file for each block, in the room that whole objects leave in the cache directory. Readers
-//! verify a block like one from the store, so a file needs no fsync, and any failure is only a miss.
+//! The disk tier of the block cache: one file for each block, in the room that whole objects leave in the cache directory.
+//! Readers verify a block like one from the store, so a file needs no fsync, and any failure is only a miss.
 
 use super::block_lru::{Access, BlockId, BlockLru};
 use parking_lot::Mutex;

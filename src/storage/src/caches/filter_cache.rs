@@ -18,8 +18,8 @@ const CHARGES_MAX: usize = 128;
 const SEARCHES_MAX: usize = 1_024;
 /// The codes of a predicate's rows are gathered after this many scans. Gathering them takes as long as a few scans.
 const GATHERED_AT_SCAN: u32 = 8;
-/// Codes are gathered while the caches of all segments stay within this share of the memory limit. They displace no other codes, because
-/// predicates that take turns would then gather their codes again and again.
+/// Codes are gathered while the caches of all segments stay within this share of the memory limit. They displace no other codes,
+/// because predicates that take turns would then gather their codes again and again.
 const GATHERED_SHARE: usize = 8;
 /// Codes that have not been scanned for this long do make room for others of their segment.
 const GATHERED_IDLE_MAX: Duration = Duration::from_secs(60);
@@ -77,7 +77,8 @@ pub(crate) struct FilterCache {
     entries: Mutex<Vec<Entry>>,
     /// The hash of each predicate that searches have tested row by row, and what that has cost. Least recently used first.
     charges: Mutex<Vec<(u64, u64)>>,
-    /// The hashes of recent searches by their method, the oldest first. The many searches with a bitmap do not displace the others.
+    /// The hashes of recent searches by their method, the oldest first. The many searches with a bitmap do not displace the
+    /// others.
     methods: Mutex<[VecDeque<u64>; 2]>,
 }
 

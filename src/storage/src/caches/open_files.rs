@@ -52,7 +52,8 @@ impl OpenFiles {
         self.clock.lock().len()
     }
 
-    /// Examines the next `count` files, and closes those that have not been used for `idle_min`. Returns whether it has closed any.
+    /// Examines the next `count` files, and closes those that have not been used for `idle_min`. Returns whether it has closed
+    /// any.
     pub(crate) fn close_idle(&self, count: usize, idle_min: IdleMin) -> bool {
         let mut has_closed = false;
         for _ in 0..count {

@@ -1,5 +1,5 @@
-//! The BM25 indexes of rows in memory. The first search of a chunk builds its index. A chunk that replaces others inherits their indexes, so
-//! each text is tokenized once.
+//! The BM25 indexes of rows in memory. The first search of a chunk builds its index. A chunk that replaces others inherits their
+//! indexes, so each text is tokenized once.
 
 use super::Chunk;
 use crate::indexes::text_index::{Reused, TextBuild, TextFile};

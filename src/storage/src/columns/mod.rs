@@ -89,8 +89,8 @@ pub(crate) fn schema_of(layout: &TableLayout, columns: &[ColumnId]) -> Result<Sc
     Ok(Arc::new(Schema::new(fields)))
 }
 
-/// A batch of stored rows, which may have no columns at all. `SET NOT NULL` checks only live rows, so a dead row or an older snapshot
-/// can have a NULL where the schema forbids it. The fields of such a batch are nullable.
+/// A batch of stored rows, which may have no columns at all. `SET NOT NULL` checks only live rows, so a dead row or an older
+/// snapshot can have a NULL where the schema forbids it. The fields of such a batch are nullable.
 pub fn batch_of(mut schema: SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
     let mut pairs = schema.fields().iter().zip(&columns);
     if pairs.any(|(field, column)| !field.is_nullable() && column.null_count() > 0) {

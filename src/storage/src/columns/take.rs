@@ -1,4 +1,5 @@
-//! Copies chosen rows of columns. Arrow's kernels compute an index for each element of a vector, which takes several times as long as the copy.
+//! Copies chosen rows of columns. Arrow's kernels compute an index for each element of a vector, which takes several times as
+//! long as the copy.
 
 use super::batch_of;
 use arrow::array::{Array, ArrayRef, MutableArrayData, RecordBatch, UInt32Array, make_array};

@@ -1,7 +1,8 @@
-//! Reads ranges of an index file that stays in a remote store. A small object beside the file, its *outline*, has the checksums of
-//! its blocks and a *directory*, which tells the index where to look.
+//! Reads ranges of an index file that stays in a remote store. A small object beside the file, its *outline*, has the checksums
+//! of its blocks and a *directory*, which tells the index where to look.
 //!
-//! An outline is a frame whose body is: the file's crc32c u32 | bytes of a block u32 | a block of checksums, u32 each | the directory.
+//! An outline is a frame whose body is: the file's crc32c u32 | bytes of a block u32 | a block of checksums, u32 each | the
+//! directory.
 
 mod sorted;
 

@@ -1,5 +1,5 @@
-//! The external sort of an index whose keys are too many for memory. Sorted runs of its entries wait in a scratch file, and are merged
-//! into the index's file.
+//! The external sort of an index whose keys are too many for memory. Sorted runs of its entries wait in a scratch file, and are
+//! merged into the index's file.
 
 use super::scratch::{Scratch, unreadable};
 use crate::objects::Objects;

@@ -1,5 +1,5 @@
-//! Concatenates arrays in a temporary file, for a result that has to be a single array and is too large for memory. The arrays are
-//! appended twice: first to measure each buffer, and then to write it. Only bitmaps stay in memory.
+//! Concatenates arrays in a temporary file, for a result that has to be a single array and is too large for memory. The arrays
+//! are appended twice: first to measure each buffer, and then to write it. Only bitmaps stay in memory.
 
 use arrow::array::{
     Array, ArrayData, ArrayRef, AsArray, BooleanBufferBuilder, NullBufferBuilder, OffsetSizeTrait, make_array,

@@ -4,8 +4,8 @@
 //! frame( facts as MessagePack | shard write )
 //! ```
 //!
-//! In the inner write, a batch lacks the columns in which any of its rows inherits. Each of these columns follows as a batch of its
-//! own, with the rows that do not inherit it.
+//! In the inner write, a batch lacks the columns in which any of its rows inherits. Each of these columns follows as a batch of
+//! its own, with the rows that do not inherit it.
 
 use super::{RowBatch, ShardWrite};
 use crate::columns::take::{spliced, take_batch};

@@ -1,8 +1,8 @@
 //! Moves rows that cannot be stored in a segment out of the server's memory: they are written to an unnamed file, which is then
 //! mapped.
 //!
-//! The result is an ordinary batch whose buffers lie in the operating system's page cache, so its readers need no change. The file is
-//! removed when the last slice of its rows is dropped.
+//! The result is an ordinary batch whose buffers lie in the operating system's page cache, so its readers need no change. The
+//! file is removed when the last slice of its rows is dropped.
 
 use super::joined_array::JoinedArray;
 use arrow::array::{Array, ArrayData, ArrayRef, RecordBatch, RecordBatchOptions};

@@ -1,5 +1,5 @@
-//! Searches a segment whose vectors stay in a remote store, with a few rounds of range reads. It chooses between probing lists and
-//! reading the allowed vectors by the bytes that each would fetch.
+//! Searches a segment whose vectors stay in a remote store, with a few rounds of range reads. It chooses between probing lists
+//! and reading the allowed vectors by the bytes that each would fetch.
 
 use super::allowed::allowed_rows;
 use super::segment::identified;

@@ -1,5 +1,5 @@
-//! The facts from which a search decides whether a filter is worth a bitmap: the rows that have no cached bitmap yet, the share of
-//! rows that pass, and the work that earlier searches have spent without a bitmap.
+//! The facts from which a search decides whether a filter is worth a bitmap: the rows that have no cached bitmap yet, the share
+//! of rows that pass, and the work that earlier searches have spent without a bitmap.
 
 use super::filter_key;
 use crate::caches::filter_cache::FilterCache;
@@ -75,9 +75,9 @@ impl Snapshot {
         self.parts().iter().max_by_key(|part| part.rows())?.filters()
     }
 
-    /// The number of rows in the parts that have no cached bitmap for a filter. It is 0 if the filter selects one partition key, whose
-    /// rows are found without looking at others. Segments whose columns are in a remote store only do not count, because their
-    /// bitmaps take one round trip, and each round of testing candidates takes three.
+    /// The number of rows in the parts that have no cached bitmap for a filter. It is 0 if the filter selects one partition key,
+    /// whose rows are found without looking at others. Segments whose columns are in a remote store only do not count, because
+    /// their bitmaps take one round trip, and each round of testing candidates takes three.
     pub fn rows_without_bitmap(&self, layout: &TableLayout, filter: &dyn RowFilter) -> u64 {
         let grouped_by = self.parts().iter().find_map(|part| match part {
             Part::Segment(sealed) => sealed.meta().grouped_by,
@@ -100,8 +100,8 @@ impl Snapshot {
             .sum()
     }
 
-    /// Estimates the share of the rows for which a bitmap has to evaluate the conditions on fields of documents. It is below one where
-    /// segments have cached the fields, because each distinct value is tested once.
+    /// Estimates the share of the rows for which a bitmap has to evaluate the conditions on fields of documents. It is below one
+    /// where segments have cached the fields, because each distinct value is tested once.
     pub fn tested_share(&self, layout: &TableLayout, filter: &dyn RowFilter) -> f64 {
         let Some(over) = filter.over_fields() else { return 1.0 };
         let (mut tested, mut all) = (1.0, 1.0);

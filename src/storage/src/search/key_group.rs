@@ -1,5 +1,5 @@
-//! Searches the rows of one partition key in a segment that is grouped by that key. The rows are adjacent, so they are searched like
-//! a segment of their own: through their own graph if they have one, and otherwise exactly.
+//! Searches the rows of one partition key in a segment that is grouped by that key. The rows are adjacent, so they are searched
+//! like a segment of their own: through their own graph if they have one, and otherwise exactly.
 
 use super::{Hit, Search};
 use crate::VectorForm;

@@ -67,8 +67,8 @@ pub fn side_by_side<T: Send>(pieces: usize, work: impl Fn(usize) -> Result<T> + 
     on_threads(idle().min(pieces.saturating_sub(1)), pieces, work)
 }
 
-/// As [`side_by_side`], but other threads help only if the first piece shows that the rest takes long. A helper spins for some hundred
-/// microseconds before it sleeps again.
+/// As [`side_by_side`], but other threads help only if the first piece shows that the rest takes long. A helper spins for some
+/// hundred microseconds before it sleeps again.
 pub(super) fn side_by_side_if_long<T: Send>(
     pieces: usize,
     work: impl Fn(usize) -> Result<T> + Sync,

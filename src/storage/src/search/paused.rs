@@ -1,4 +1,5 @@
-//! The first phase of a search over many graphs, in which all traversals begin and then agree on a bound. See [`PausedTraversal`].
+//! The first phase of a search over many graphs, in which all traversals begin and then agree on a bound. See
+//! [`PausedTraversal`].
 
 use super::parallel::side_by_side;
 use super::table::{Place, TableSearch};
@@ -84,8 +85,8 @@ impl Search<'_> {
         Ok(files.and_then(|(index, vectors)| {
             let VectorIndex::Hnsw(graph) = &**index else { return None };
             let (query, rows) = (self.query, vectors.rows());
-            // The more nodes lie within the bound, the more of them are hidden behind farther ones. With this factor, the recall was
-            // the same for filters that pass 3 to 50 % of nine segments of a million rows.
+            // The more nodes lie within the bound, the more of them are hidden behind farther ones. With this factor, the recall
+            // was the same for filters that pass 3 to 50 % of nine segments of a million rows.
             let width = (10.0 * f64::from(rows) / rows_passed as f64).cbrt().max(1.0);
             let rival = Rival {
                 score: f32::INFINITY,
@@ -102,7 +103,8 @@ impl Search<'_> {
         }))
     }
 
-    /// Resumes the traversal of this search's segment. Returns `None` if there is none, or if the segment has to be searched anew.
+    /// Resumes the traversal of this search's segment. Returns `None` if there is none, or if the segment has to be searched
+    /// anew.
     pub(super) fn resume_traversal(
         &mut self,
         allowed: Option<&RowSet>,

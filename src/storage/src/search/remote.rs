@@ -262,8 +262,8 @@ impl Snapshot {
     }
 }
 
-/// Lists the segments that have the searched file and at least `bytes_min` of vectors and indexes. Evaluates the filter on them, unless
-/// it `is_sent` to the query nodes. Blocks.
+/// Lists the segments that have the searched file and at least `bytes_min` of vectors and indexes. Evaluates the filter on them,
+/// unless it `is_sent` to the query nodes. Blocks.
 pub fn remote_segments(
     shards: &[SharedShard<'_>],
     query: SharedQuery<'_>,
@@ -320,8 +320,8 @@ pub(super) enum Usage {
     Scan,
 }
 
-/// Paths are never used twice, so they determine all that a query node reads. The table counts too: a clone lists the same files under
-/// other index ids, and may give the rows other values for a column that was added later.
+/// Paths are never used twice, so they determine all that a query node reads. The table counts too: a clone lists the same files
+/// under other index ids, and may give the rows other values for a column that was added later.
 pub(super) fn digest_of_meta(meta: &SegmentMeta, table_digest: u128, usage: Usage) -> u128 {
     let usage = match usage {
         Usage::Search(index) => index.map_or(0, |index| index.0.into()),

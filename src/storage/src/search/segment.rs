@@ -164,8 +164,8 @@ impl Search<'_> {
         }
     }
 
-    /// The effort for a part with this many rows. It is lower than the query's, so that all parts together reach the recall of one graph,
-    /// and the traversal ends early where other parts have k nearer rows.
+    /// The effort for a part with this many rows. It is lower than the query's, so that all parts together reach the recall of
+    /// one graph, and the traversal ends early where other parts have k nearer rows.
     pub(super) fn effort_among(&self, rows: u32) -> Effort {
         let effort = self.query.effort;
         // A filter may leave all results in one part. Its traversal then goes on, because they are nearer than the rival.
@@ -364,7 +364,8 @@ fn ef_among(ef: usize, rows: u32, all: u64) -> usize {
     (ef as f64 * share.powf(1.5)).ceil() as usize
 }
 
-/// Whether a part is unlikely to hold a result. The full segments of a large table do not count, although each is a small share of it.
+/// Whether a part is unlikely to hold a result. The full segments of a large table do not count, although each is a small share
+/// of it.
 fn is_minor(rows: u32, all: u64, largest: u32) -> bool {
     rows <= largest / 4 && u64::from(rows) * FEW_OF_ALL <= all
 }

@@ -1,4 +1,5 @@
-//! A query node's half of a shared search or scan: the segments and bitmaps that gateways have described to it, and the search over them.
+//! A query node's half of a shared search or scan: the segments and bitmaps that gateways have described to it, and the search
+//! over them.
 
 use super::parallel::side_by_side_if_long;
 use super::remote::{
@@ -71,7 +72,8 @@ impl SegmentCache {
     /// Searches the requested segments. The shards must be in the order of their positions. Returns `None` if a request has only
     /// the digest of something that is not cached here. Blocks.
     ///
-    /// `interrupt` stops the search but not the downloads before it. Otherwise a node whose first answers all come too late would stay cold.
+    /// `interrupt` stops the search but not the downloads before it. Otherwise a node whose first answers all come too late would
+    /// stay cold.
     pub fn search(
         &self,
         RemoteQuery { ranking, k, fetched }: RemoteQuery,
@@ -144,8 +146,8 @@ impl SegmentCache {
         self.load(meta.vector_search_objects().filter(|file| meta.outline(file).is_none()))
     }
 
-    /// Runs `search` on the requested segments of each shard, and fetches some columns of the k best rows of all. `load` downloads the
-    /// files of a new segment.
+    /// Runs `search` on the requested segments of each shard, and fetches some columns of the k best rows of all. `load`
+    /// downloads the files of a new segment.
     fn answer(
         &self,
         shards: &[RequestedShard],
@@ -193,7 +195,8 @@ impl SegmentCache {
         }))
     }
 
-    /// Returns a snapshot of the visible rows of some segments of one shard, and how many of the segments were open already. Blocks.
+    /// Returns a snapshot of the visible rows of some segments of one shard, and how many of the segments were open already.
+    /// Blocks.
     pub fn snapshot(
         &self,
         table_digest: u128,

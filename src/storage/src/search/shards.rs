@@ -1,5 +1,5 @@
-//! The shards that one search covers, and the hits of all of them. They may belong to several partitions, whose columns have the same ids
-//! while each has indexes of its own.
+//! The shards that one search covers, and the hits of all of them. They may belong to several partitions, whose columns have the
+//! same ids while each has indexes of its own.
 
 use super::parallel::{side_by_side, side_by_side_if_long};
 use super::table::TableSearch;
@@ -87,8 +87,8 @@ impl SharedQuery<'_> {
         }
     }
 
-    /// As [`Self::search`], but the shards do not share a bound. The rows of each are then the same whichever other shards this node has
-    /// to search, which the pages of a search on query nodes rely on.
+    /// As [`Self::search`], but the shards do not share a bound. The rows of each are then the same whichever other shards this
+    /// node has to search, which the pages of a search on query nodes rely on.
     pub fn search_separately(self, shards: &[SearchedShard<'_>]) -> Result<ShardHits> {
         let found = match self {
             SharedQuery::Vector(query) => {

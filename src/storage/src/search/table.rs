@@ -18,7 +18,8 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
-/// The parts in the first wave of a concurrent search besides those that resume, and the factor by which each further wave is larger.
+/// The parts in the first wave of a concurrent search besides those that resume, and the factor by which each further wave is
+/// larger.
 const FIRST_WAVE_PARTS: usize = 2;
 const WAVE_GROWTH: usize = 4;
 

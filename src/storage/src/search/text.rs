@@ -1,4 +1,5 @@
-//! BM25 over a snapshot: the statistics of its visible rows, and its k best rows for statistics that the caller has summed over the table.
+//! BM25 over a snapshot: the statistics of its visible rows, and its k best rows for statistics that the caller has summed over
+//! the table.
 
 use super::allowed::allowed_rows;
 use super::parallel::{Searching, is_helper};
@@ -38,8 +39,8 @@ impl SearchedShard<'_> {
     }
 }
 
-/// The k best rows, and all that tie with the last of them. An index breaks ties by position, and the result by row id. Where these
-/// differ, as in a table with a partition key, the pages of a search would otherwise overlap.
+/// The k best rows, and all that tie with the last of them. An index breaks ties by position, and the result by row id. Where
+/// these differ, as in a table with a partition key, the pages of a search would otherwise overlap.
 fn with_all_ties(search: impl Fn(usize, f64) -> Result<Matches>, k: usize, floor: f64) -> Result<Matches> {
     let found = search(k.saturating_add(1), floor)?;
     match found.best.get(k - 1..) {

@@ -1,4 +1,5 @@
-//! Keeps the traversals of all graphs for one query vector, so that a search for more rows continues those of the search before it.
+//! Keeps the traversals of all graphs for one query vector, so that a search for more rows continues those of the search before
+//! it.
 
 use super::Search;
 use crate::version::sealed::Sealed;
@@ -15,8 +16,8 @@ pub struct Traversals(Mutex<HashMap<GraphKey, Arc<SavedTraversals>>>);
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct GraphKey {
-    /// The segment's id and the path of its rows: an id is unique only in its shard, and clones share a path. An opened file would not
-    /// identify the graph, because it may be closed between two searches.
+    /// The segment's id and the path of its rows: an id is unique only in its shard, and clones share a path. An opened file
+    /// would not identify the graph, because it may be closed between two searches.
     segment: (SegmentId, String),
     /// The first row of the partition key that has this graph, or `None` for the graph of all rows.
     group: Option<u32>,

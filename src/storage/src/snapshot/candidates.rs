@@ -70,8 +70,8 @@ impl<'a> IndexedFilter<'a> {
         }
     }
 
-    /// The rows of a part that meet the filter's [conditions on tsvectors](LexemeFilter), ascending, without those that another index
-    /// rules out cheaply. `None` if the filter has no such conditions, or the part lacks an index for one.
+    /// The rows of a part that meet the filter's [conditions on tsvectors](LexemeFilter), ascending, without those that another
+    /// index rules out cheaply. `None` if the filter has no such conditions, or the part lacks an index for one.
     pub(super) fn matches(&self, part: &Part) -> Result<Option<Vec<u32>>> {
         let mut searches = Vec::new();
         for (def, query) in self.lexemes.iter().flat_map(|it| &it.matches) {
@@ -171,8 +171,8 @@ impl<'a> IndexedFilter<'a> {
             && self.lookup_files(segment).all(|file| segment.is_remote_only(file))
     }
 
-    /// Whether a segment has files of indexes that serve the filter, and this node has a copy of none. A search may never need some
-    /// of them, so one copy is enough to count as warm.
+    /// Whether a segment has files of indexes that serve the filter, and this node has a copy of none. A search may never need
+    /// some of them, so one copy is enough to count as warm.
     pub(super) fn is_cold(&self, segment: &Segment) -> bool {
         let orders =
             self.orders().unwrap_or_default().iter().filter_map(|(def, _)| segment.meta().order(def.file_id));

@@ -44,8 +44,9 @@ impl Passes<'_> {
     }
 }
 
-/// Tests the rows of a range, or those of `seen` in it. A row that the reader cannot see is not tested, because the filter might fail
-/// on it. The results come in steps, because a row group is bounded by its compressed size and may be too large to decode at once.
+/// Tests the rows of a range, or those of `seen` in it. A row that the reader cannot see is not tested, because the filter might
+/// fail on it. The results come in steps, because a row group is bounded by its compressed size and may be too large to decode at
+/// once.
 pub(super) fn evaluate(
     container: &Part,
     layout: &TableLayout,

@@ -143,8 +143,8 @@ impl IndexProbe {
         self.used
     }
 
-    /// Finds the rows that can meet all constraints of one of the alternatives. Alternatives with the same number should differ in
-    /// their values only, because the index for a number is chosen once.
+    /// Finds the rows that can meet all constraints of one of the alternatives. Alternatives with the same number should differ
+    /// in their values only, because the index for a number is chosen once.
     pub fn search(&mut self, alternatives: &[(usize, Vec<Constraint>)]) -> Result<Matches> {
         let mut matches = Matches::default();
         for (number, constraints) in alternatives {

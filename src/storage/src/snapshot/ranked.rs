@@ -21,7 +21,8 @@ pub struct BestRanks<'a> {
     pub index: LookupDef,
     /// The query that the rank is for.
     pub query: &'a Query,
-    /// Computes one rank for each tsvector, the best being the greatest. The tsvectors have only the lexemes that the query names.
+    /// Computes one rank for each tsvector, the best being the greatest. The tsvectors have only the lexemes that the query
+    /// names.
     pub rank: &'a dyn Fn(&BinaryArray) -> Result<Vec<f64>>,
     /// The number of rows.
     pub rows: usize,
@@ -44,8 +45,8 @@ struct Ranked {
 }
 
 impl Snapshot {
-    /// The best visible rows that pass a filter, and perhaps more, in the order in which they are stored. `None` if the filter has no
-    /// condition that a gin index of a tsvector answers. Blocking.
+    /// The best visible rows that pass a filter, and perhaps more, in the order in which they are stored. `None` if the filter
+    /// has no condition that a gin index of a tsvector answers. Blocking.
     pub fn best_ranked(
         &self,
         layout: &TableLayout,

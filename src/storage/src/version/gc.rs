@@ -33,7 +33,8 @@ impl StorageEnv {
         self.pins.has_released()
     }
 
-    /// Carries out the deferred deletions that have become possible, and returns their number. `confirm` fails if this node may not delete. Blocks.
+    /// Carries out the deferred deletions that have become possible, and returns their number. `confirm` fails if this node may
+    /// not delete. Blocks.
     pub fn delete_released(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
         let released = self.pins.take_released();
         if released.is_empty() {

@@ -1,7 +1,7 @@
 //! Finds the origins of inherited values in a version, and keeps background jobs from dropping them.
 //!
-//! An origin is deleted at the commit of the row that inherits from it. Until that row is flushed, the shard therefore keeps all rows
-//! that were deleted since, as it does for an old snapshot. See docs/internals/updates.md.
+//! An origin is deleted at the commit of the row that inherits from it. Until that row is flushed, the shard therefore keeps all
+//! rows that were deleted since, as it does for an old snapshot. See docs/internals/updates.md.
 
 use super::Version;
 use crate::chunk::inherited::{LocatedValue, ValueSource};
@@ -53,7 +53,8 @@ impl Version {
         Some(ValueSource::Segment(self.segments[at].pinned.clone(), row))
     }
 
-    /// Gives a new chunk those of `values` that belong to its rows. Their origins are in this version, or earlier in the chunk itself.
+    /// Gives a new chunk those of `values` that belong to its rows. Their origins are in this version, or earlier in the chunk
+    /// itself.
     pub(crate) fn with_inherited(&self, chunk: Chunk, values: &[InheritedValue]) -> Chunk {
         let mut own: Vec<_> = values.iter().filter(|value| chunk.position(value.row).is_some()).collect();
         own.sort_unstable();

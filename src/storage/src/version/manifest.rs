@@ -151,7 +151,8 @@ pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
     Ok(FORMAT.finish(out))
 }
 
-/// The horizon is stored if the past may be read. It is also stored for a clone, whose shared objects an earlier release would delete.
+/// The horizon is stored if the past may be read. It is also stored for a clone, whose shared objects an earlier release would
+/// delete.
 fn stored_horizon(shard: ShardId, version: &Version) -> Option<Timestamp> {
     if version.newest_ts >= FIRST_CLOCK_TS {
         // Smaller horizons differ between replicas, because no checkpoint had them.

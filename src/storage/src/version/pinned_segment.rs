@@ -1,5 +1,5 @@
-//! A segment together with the pin on its objects, from which inherited values are read. A chunk may need it while its snapshot does
-//! not contain the segment.
+//! A segment together with the pin on its objects, from which inherited values are read. A chunk may need it while its snapshot
+//! does not contain the segment.
 
 use super::pins::Pin;
 use crate::chunk::inherited::{StoredValues, Verification};

@@ -1,8 +1,9 @@
 //! Counts the references to each object, so that shards can share objects.
 //!
-//! Every manifest entry in this process pins the objects that it names, whether a shard or a snapshot holds it. The deletion of a pinned
-//! object is deferred until its last pin has gone. A clone is made only from a manifest that the log has produced, so a published
-//! object without a pin can never be named again. The counts are not stored, because decoding the manifests rebuilds them.
+//! Every manifest entry in this process pins the objects that it names, whether a shard or a snapshot holds it. The deletion of a
+//! pinned object is deferred until its last pin has gone. A clone is made only from a manifest that the log has produced, so a
+//! published object without a pin can never be named again. The counts are not stored, because decoding the manifests rebuilds
+//! them.
 
 use crate::SegmentMeta;
 use hashbrown::HashMap;

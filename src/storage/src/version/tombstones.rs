@@ -1,5 +1,5 @@
-//! The times at which stored rows were deleted, by row id. A large statement deletes rows that are near each other, though often not
-//! adjacent, so each block of 64 ids has a mask for each commit.
+//! The times at which stored rows were deleted, by row id. A large statement deletes rows that are near each other, though often
+//! not adjacent, so each block of 64 ids has a mask for each commit.
 
 use crate::row_id_set::{place_of, rows_in};
 use imbl::OrdMap;
@@ -10,10 +10,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::sync::Arc;
 use std::{fmt, slice};
 
-/// The memory of one mask in bytes, including its counterpart among the [deletes](crate::visibility::Deletes) of a chunk or a segment.
+/// The memory of one mask in bytes, including its counterpart among the [deletes](crate::visibility::Deletes) of a chunk or a
+/// segment.
 const MASK_BYTES: usize = 88;
-/// Up to this many deletes are stored one by one, which earlier releases can read during a rolling upgrade. More are stored as masks,
-/// because a checkpoint is built in memory.
+/// Up to this many deletes are stored one by one, which earlier releases can read during a rolling upgrade. More are stored as
+/// masks, because a checkpoint is built in memory.
 pub(super) const LISTED_ROWS_MAX: usize = if cfg!(test) { 8 } else { 1 << 20 };
 
 /// A persistent map, so a clone is cheap.

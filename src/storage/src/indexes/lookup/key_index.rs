@@ -1,8 +1,8 @@
 //! Finds the rows of a segment that may have a key. The file holds sorted hashes and positions, and is searched in place. It
 //! holds no values, so the caller has to compare those.
 //!
-//! A frame whose body is: entries u64 | the segment's rows u64 | entries × hash u64, ascending | entries × position u32.
-//! Rows with a NULL among the key's values are not in it. Lookup files have the same form, with codes of values in place of hashes.
+//! A frame whose body is: entries u64 | the segment's rows u64 | entries × hash u64, ascending | entries × position u32. Rows
+//! with a NULL among the key's values are not in it. Lookup files have the same form, with codes of values in place of hashes.
 
 use super::{Coder, ItemCoder};
 use crate::LookupCode;

@@ -1,5 +1,6 @@
-//! The gin index of a tsvector. It has the positions and weights of each lexeme, so that it can restore the part of a tsvector that a
-//! query looks at. Such an *excerpt* matches and ranks as the whole value does, which makes the index exact for every query.
+//! The gin index of a tsvector. It has the positions and weights of each lexeme, so that it can restore the part of a tsvector
+//! that a query looks at. Such an *excerpt* matches and ranks as the whole value does, which makes the index exact for every
+//! query.
 
 use super::term_builder::TermIndexBuilder;
 use super::term_index::{Cursor, Positions, TermIndex};
@@ -141,8 +142,8 @@ struct Occurrence<'a> {
     next: Option<u32>,
 }
 
-/// Computes a value for each of some ascending rows from its excerpt for a query. `compute` receives batches of excerpts as tsvectors
-/// and returns one value for each. Rows with the same short excerpt share one.
+/// Computes a value for each of some ascending rows from its excerpt for a query. `compute` receives batches of excerpts as
+/// tsvectors and returns one value for each. Rows with the same short excerpt share one.
 pub(crate) fn map_excerpts<T: Copy>(
     index: &TermIndex,
     query: &Query,

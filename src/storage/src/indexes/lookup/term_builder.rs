@@ -1,5 +1,5 @@
-//! Builds an [inverted file](mod@super::term_index). If the postings of a segment are too many for memory, they go to a scratch file in
-//! runs. Each run is an inverted file of some rows, and the runs are merged term by term.
+//! Builds an [inverted file](mod@super::term_index). If the postings of a segment are too many for memory, they go to a scratch
+//! file in runs. Each run is an inverted file of some rows, and the runs are merged term by term.
 
 use super::term_index::{BLOCK_POSTINGS, COUNT_BITS, COUNT_FOLLOWS, END, FORMAT, Positions, TermIndex};
 use crate::indexes::scratch::{RUN_BYTES_MIN, Scratch, run_bytes_max};

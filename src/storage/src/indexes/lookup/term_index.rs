@@ -1,11 +1,11 @@
 //! An inverted file: the rows of a segment that have each term, with the term's positions in them. It is searched in place, and
 //! treats terms as opaque bytes.
 //!
-//! The file is a frame whose body is: rows u32 | count bits u32 | terms u64 | (terms + 1) × record offset u64 | records, in the order
-//! of their terms. A record is: term length | term | postings | skips | postings. Lengths and counts are varints. A skip is the least
-//! row of a block of 64 postings (u32) and the block's offset (u32), and the first block has none. A posting is a varint with the gap
-//! to the previous row above the count bits, which hold the number of positions up to 3. From 3 on, the number follows as a varint.
-//! Then come the positions, two bytes each.
+//! The file is a frame whose body is: rows u32 | count bits u32 | terms u64 | (terms + 1) × record offset u64 | records, in the
+//! order of their terms. A record is: term length | term | number of postings | skips | postings. Lengths and counts are varints.
+//! A skip is the least row of a block of 64 postings (u32) and the block's offset (u32), and the first block has none. A posting
+//! is a varint with the gap to the previous row above the count bits, which hold the number of positions up to 3. From 3 on, the
+//! number follows as a varint. Then come the positions, two bytes each.
 
 use crate::frame::Format;
 use crate::indexes::ranged::{SortedArrays, SortedPages};

@@ -31,7 +31,8 @@ fn term(trigram: Trigram) -> [u8; 3] {
     bytes
 }
 
-/// The text in upper case. Trigrams are in lower case, in which some letters still differ that ILIKE takes to be equal, such as σ and ς.
+/// The text in upper case. Trigrams are in lower case, in which some letters still differ that ILIKE takes to be equal, such as σ
+/// and ς.
 fn folded(text: &str) -> String {
     let upper = |letter: char| {
         let mut upper = letter.to_uppercase();

@@ -1,7 +1,7 @@
 //! A sorted run: the keys of a segment's or a chunk's rows with their positions, searched in place.
 //!
-//! A frame whose body is: entries u64 | bytes of each key u64, or 0 if they differ | entries × position u32 | if they differ, entries × end of
-//! the key u64 | the keys.
+//! A frame whose body is: entries u64 | bytes of each key u64, or 0 if they differ | entries × position u32 | if they differ,
+//! entries × end of the key u64 | the keys.
 
 use super::OrderDef;
 use super::key::{KEY_BYTES_MAX, encode};
@@ -27,8 +27,8 @@ const POSITION_BYTES: usize = 4;
 /// This many bytes of a key are packed with the entry's number into one integer for sorting.
 const HEAD_BYTES: usize = 12;
 
-/// The column and code under which manifests list these files. Releases without ordered indexes keep such files, because they
-/// take them for a lookup file of the index.
+/// The column and code under which manifests list these files. Releases without ordered indexes keep such files, treating them as
+/// files of an index whose kind has no others of this code.
 pub(crate) const ORDERED: (ColumnId, LookupCode) = (ColumnId(0), LookupCode::Order);
 
 /// Indexes that were made in memory.

@@ -1,7 +1,7 @@
 //! Finds the entries of a run whose ranges reach a point, as an interval tree does.
 //!
-//! The keys sort by the lower bounds of the ranges, so they exclude only the ranges that begin after the point. A tree of the greatest
-//! upper bounds of blocks of entries excludes those that end before it. The tree is built in memory at the first search.
+//! The keys sort by the lower bounds of the ranges, so they exclude only the ranges that begin after the point. A tree of the
+//! greatest upper bounds of blocks of entries excludes those that end before it. The tree is built in memory at the first search.
 
 use super::key::{VALUE, Width, unterminated};
 use super::{KeyRanges, OrderIndex};

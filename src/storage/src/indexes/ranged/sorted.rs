@@ -94,8 +94,8 @@ enum Array {
     Keys,
 }
 
-/// The entries of a file, for one reader. After a failed read, entries appear empty and [`SortedPages::intact`] returns the error, as
-/// with a damaged mapping.
+/// The entries of a file, for one reader. After a failed read, entries appear empty and [`SortedPages::intact`] returns the
+/// error, as with a damaged mapping.
 #[derive(Debug)]
 pub(crate) struct SortedPages {
     file: RangedFile,

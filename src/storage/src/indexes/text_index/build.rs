@@ -1,5 +1,5 @@
-//! Builds the BM25 index of some rows. Rows that an earlier index has are taken from it. The others are tokenized in runs of bounded size, and
-//! everything is then merged.
+//! Builds the BM25 index of some rows. Rows that an earlier index has are taken from it. The others are tokenized in runs of
+//! bounded size, and everything is then merged.
 
 use super::{TextFile, TextIndexDef};
 use crate::JobControl;
