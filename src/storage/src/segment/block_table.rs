@@ -7,7 +7,8 @@ use bytes::Bytes;
 use quiver_base::{Error, Result};
 use std::ops::Range;
 
-/// The smallest blocks of other columns and of vectors. They are doubled while a kind would have more than `BLOCKS_MAX`.
+/// The minimum block sizes for ordinary columns and for vectors. Each is doubled until its kind needs at most about `BLOCKS_MAX`
+/// blocks.
 const BLOCK_BYTES_MIN: [u64; 2] = [16 << 10, 64 << 10];
 const BLOCKS_MAX: u64 = 32_768;
 
@@ -16,19 +17,19 @@ pub(super) struct BlockTable {
     /// The start of each block, and then the end of the last one.
     starts: Vec<u64>,
     checksums: Vec<u32>,
-    /// The bytes behind the last block: the page index and the footer, or none.
+    /// The bytes after the last block, which are the page index and the footer. Empty if the blocks cover the whole object.
     pub(super) tail: Bytes,
 }
 
 impl BlockTable {
-    /// The blocks of equal size whose checksums a manifest has. Returns `None` if their number fits no size.
+    /// Builds a table of equal-sized blocks from a manifest's checksums. Returns `None` if no block size matches their number.
     pub(super) fn uniform(bytes: u64, checksums: &[u32]) -> Option<BlockTable> {
         let step = BlockMap::block_bytes(bytes, checksums.len())?;
         let starts = (0..bytes).step_by(step as usize).chain([bytes]).collect();
         Some(BlockTable { starts, checksums: checksums.to_vec(), tail: Bytes::new() })
     }
 
-    /// Blocks that end with each column chunk, so that reading one column fetches nothing of another.
+    /// Builds a table in which no block spans two column chunks, so that reading one column fetches nothing of another.
     pub(super) fn of_chunks(object: &mut ObjectWriter, chunks: &[WrittenChunk]) -> Result<BlockTable> {
         let (mut totals, mut start) = ([0; 2], 0);
         for chunk in chunks {
@@ -74,13 +75,13 @@ impl BlockTable {
         size_of_val(&self.starts[..]) + size_of_val(&self.checksums[..]) + self.tail.len()
     }
 
-    /// The blocks that overlap a range of bytes. A range within the tail has none, and they start behind the last block.
+    /// The blocks that overlap a range of bytes. A range within the tail gives an empty result that starts after the last block.
     pub(super) fn covering(&self, range: Range<u64>) -> Range<usize> {
         let first = self.starts.partition_point(|start| *start <= range.start) - 1;
         first..self.starts.partition_point(|start| *start < range.end).min(self.checksums.len())
     }
 
-    /// The offset of a block, or of the tail for the number behind the last block.
+    /// The offset of a block. The number after that of the last block gives the offset of the tail.
     pub(super) fn start(&self, block: usize) -> u64 {
         self.starts[block]
     }

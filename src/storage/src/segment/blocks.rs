@@ -1,4 +1,4 @@
-//! Rows of one column of a data file, by way of the cache of decoded blocks.
+//! Reads rows of one column of a data file through the cache of decoded blocks.
 
 use super::data_file::DataFile;
 use crate::caches::column_cache::{BlockKey, ColumnCache};
@@ -10,17 +10,17 @@ use quiver_base::{Error, Result};
 use std::cell::Cell;
 use std::ops::Range;
 
-/// One read of scattered rows adds at most this many blocks to a full cache. Rows that are read again and again still end up there.
+/// One read of scattered rows adds at most this many blocks to a full cache. Rows that are read repeatedly still end up cached.
 const ADMITTED_BLOCKS_MAX: u32 = 8;
-/// Fewer positions are looked up one by one, however close they are.
+/// A read of fewer positions than this looks them up one by one, however close together they are.
 const DENSE_ROWS_MIN: usize = 256;
 
-/// The place of a block in a column.
+/// The location of a block in a column.
 struct Block {
     group: usize,
-    /// Counted within the row group.
+    /// The block's number within its row group.
     number: u32,
-    /// Positions in the segment.
+    /// The positions of the block's rows in the segment.
     rows: Range<u32>,
 }
 
@@ -28,16 +28,16 @@ struct Block {
 pub(super) struct Blocks<'a> {
     pub(super) file: &'a DataFile,
     pub(super) cache: &'a ColumnCache,
-    /// The open segment's number.
+    /// The number that identifies the open segment in the cache.
     pub(super) segment: u64,
-    /// The column's place in the file.
+    /// The column's position in the file.
     pub(super) column: usize,
-    /// How many were decoded one by one.
+    /// The number of blocks that were decoded one at a time.
     pub(super) decoded: Cell<u32>,
 }
 
 impl Blocks<'_> {
-    /// Rows at a range of positions.
+    /// Reads the rows at a range of positions.
     pub(super) fn read(&self, rows: Range<u32>) -> Result<ArrayRef> {
         let mut pieces = Vec::new();
         let mut at = rows.start;
@@ -62,7 +62,7 @@ impl Blocks<'_> {
         self.read_group(group, rows.start - first..rows.end - first, &mut Vec::new())
     }
 
-    /// Rows of one row group, counted within it.
+    /// Appends rows of one row group to `pieces`. `rows` is relative to the start of the group.
     fn read_group(&self, group: usize, rows: Range<u32>, pieces: &mut Vec<ArrayRef>) -> Result<()> {
         let block_rows = self.file.block_rows(self.column);
         let blocks = rows.start / block_rows..rows.end.div_ceil(block_rows);
@@ -91,7 +91,7 @@ impl Blocks<'_> {
         Ok(())
     }
 
-    /// Rows at any positions, in their order.
+    /// Reads the rows at arbitrary positions, in the given order.
     pub(super) fn take(&self, positions: &[u32]) -> Result<ArrayRef> {
         match positions {
             [] => Ok(self.empty()),
@@ -132,7 +132,7 @@ impl Blocks<'_> {
         }
         if !uncached.is_empty() {
             let skipped = places.values().filter(|place| place.is_none()).count();
-            // Their pages are still decompressed, so they count like decoded blocks.
+            // The pages of these blocks are still decompressed, so they count as decoded blocks.
             self.cache.note_single_decode(skipped * self.file.block_rows(self.column) as usize);
             uncached.sort_unstable_by_key(|at| positions[*at]);
         }
@@ -159,8 +159,9 @@ impl Blocks<'_> {
         Block { group, number, rows: start..bounds.end.min(start.saturating_add(block_rows)) }
     }
 
-    /// Whether only the wanted rows of a block are decoded. A read of many blocks would otherwise replace the content of a full cache with
-    /// rows that nobody wants. Long values gain nothing, because their time goes to decompression, and cold ones would be fetched again.
+    /// Whether to decode only the requested rows of a block, without caching it. A read of many blocks would otherwise evict the
+    /// content of a full cache for rows that nobody needs. Long values gain nothing, because decompression dominates their cost,
+    /// and the blocks of a remote object would have to be fetched again.
     fn bypasses_cache(&self, block: &Block) -> bool {
         self.decoded.get() >= ADMITTED_BLOCKS_MAX
             && self.file.has_short_values(self.column)
@@ -193,7 +194,8 @@ impl Blocks<'_> {
     }
 }
 
-/// Whether many positions ascend and are at least half of their range, which is then faster to read whole and to filter.
+/// Whether the positions are numerous, ascend, and cover at least half of their range. It is then faster to read the whole range
+/// and filter it.
 fn are_dense(positions: &[u32]) -> bool {
     let [first, .., last] = positions else { return false };
     positions.len() >= DENSE_ROWS_MIN

@@ -1,5 +1,5 @@
-//! Lists that stay in a remote store: those of an `ivfflat` index, and the *cold lists* that stand in for a large index until it
-//! is downloaded. A search reads their head once, and then the lists and the vectors that it needs.
+//! Builds and reads inverted lists that stay in a remote store: those of an `ivfflat` index, and the *cold lists* that stand in
+//! for a large index until it is downloaded. A search reads the file's head once, and then only the lists and vectors it needs.
 
 use super::cold_vectors::ColdVectors;
 use super::parts::named;
@@ -18,15 +18,17 @@ use quiver_index::{
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Down to so many rows that a filter leaves, all of them are compared: each may cost the reading of a block.
+/// If a filter leaves at most this many rows, all of them are compared exactly. The limit is low because each row may cost a
+/// block read.
 const EXACT_ROWS_MAX: usize = 256;
 /// Cold lists are optional, so they are built only if that takes at most this share of the memory limit.
 const BUILD_MEMORY_SHARE: usize = 3;
-/// The smaller codes of cold lists save too little for a smaller file of an `ivfflat` index.
+/// An `ivfflat` index with a smaller file gets no cold lists, because their smaller codes would save too little.
 const IVFFLAT_BYTES_MIN: u64 = 8 << 20;
 const EXTENSION: &str = "lists";
 
-/// The id under which the manifest has the cold lists of an index among the graphs. Earlier releases take them for a dropped index.
+/// The id under which the manifest records the cold lists of an index among the graphs. Earlier releases treat such an entry as
+/// belonging to a dropped index.
 pub(crate) fn cold_lists_id(index: IndexId) -> IndexId {
     IndexId(!index.0)
 }
@@ -51,17 +53,18 @@ pub(crate) struct ColdLists {
     _memory: Reservation,
 }
 
-/// The list of each row, with the memory that it takes.
+/// The list to which each row belongs, and the memory reservation for that map.
 pub(super) type ColdOwners = (ListOwners, Arc<Reservation>);
 
 impl Segment {
-    /// Whether the head of a file of lists has been read, and if `with_owners` also its owners.
+    /// Whether the head of a file of lists has been read. With `with_owners`, its map from rows to lists must have been read too.
     pub(crate) fn has_opened(&self, object: &ObjectRef, with_owners: bool) -> bool {
         self.parts.cold.made(&object.path).is_some()
             && (!with_owners || self.parts.owners.made(&object.path).is_some())
     }
 
-    /// Reads the owners at the end of cold lists, if the file has them. `open` is called afterwards, so that both can arrive together.
+    /// Reads the map from rows to lists at the end of a file of cold lists, if the file has one. `open` is called after that
+    /// read, so that the map and the head can be fetched concurrently.
     pub(crate) fn list_owners(
         &self,
         object: &ObjectRef,
@@ -84,7 +87,7 @@ impl Segment {
         Ok(owners.map(|(owners, _)| owners))
     }
 
-    /// Opens a file of lists, with one request if it has at most `lists` of them.
+    /// Opens a file of lists. This takes a single request if the file has at most `lists` lists.
     pub(crate) fn open_lists(
         &self,
         object: &ObjectRef,
@@ -120,7 +123,7 @@ impl Segment {
         })
     }
 
-    /// Whether an index has a file here that should get cold lists, and has none yet.
+    /// Whether this segment has an index file that should get cold lists but has none yet.
     pub(crate) fn lacks_cold_lists(&self, layout: &TableLayout, index: &VectorIndexDef) -> bool {
         let needs_lists = |file: &ObjectRef| {
             matches!(index.kind, VectorIndexKind::Hnsw(_)) || file.bytes >= IVFFLAT_BYTES_MIN
@@ -147,7 +150,7 @@ impl Segment {
             && cold.build_bytes() <= self.parts.env.memory.limit_bytes() / BUILD_MEMORY_SHARE
     }
 
-    /// Makes the cold lists of an index durable. They are not in the manifest until a publish puts them there.
+    /// Builds the cold lists of an index and makes them durable. They are not in the manifest until they are published.
     pub(crate) fn write_cold_lists(
         &self,
         shard: ShardId,
@@ -180,7 +183,7 @@ impl Segment {
 /// Fetches other columns of some rows into the block cache.
 pub(crate) type Prefetch<'a> = &'a (dyn Fn(&[Range<u32>]) -> Result<()> + Sync);
 
-/// Lists and vectors for one search.
+/// Supplies the lists and the vectors for one search from the remote store.
 pub(crate) struct ColdSource<'a> {
     pub(crate) lists: &'a ColdLists,
     pub(crate) vectors: &'a ColdVectors,

@@ -1,5 +1,5 @@
 //! Key lookups in a key file that stays in a remote store. The file has only one checksum, so the footer of the segment's Parquet
-//! object holds the range of its keys and a directory of its pages. The range also spares large writes their lookups in local files.
+//! object holds the range of its keys and a directory of its pages. The range also lets large writes skip lookups in local files.
 
 use super::remote_object::Reading;
 use super::{KeyMatch, Segment};
@@ -13,13 +13,13 @@ use quiver_base::{Error, Result};
 use std::ops::Range;
 
 const PAGE_ENTRIES: u64 = 4096;
-/// A page is described by its first hash and by the checksums of its hashes and its positions, in so many hexadecimal digits.
+/// The hexadecimal digits of a page's directory entry: its first hash, and the checksums of its hashes and of its positions.
 const PAGE_DIGITS: usize = 32;
-/// A smaller file is downloaded whole. So is any file of which more than `KEYS_MAX` keys need over half of the pages.
+/// A smaller file is downloaded whole. So is any file if a lookup of more than `KEYS_MAX` keys needs over half of its pages.
 const RANGED_BYTES_MIN: u64 = 256 << 10;
 const KEYS_MAX: usize = 32;
 
-/// A smaller file takes no longer to download than the footer with its range does.
+/// A smaller file gets no key range, because downloading it takes no longer than downloading the footer that holds the range.
 const BOUNDED_BYTES_MIN: u64 = 16 << 10;
 /// A range compares only this many bytes of each key.
 const BOUND_BYTES: usize = 16;
@@ -32,8 +32,8 @@ fn directory_name(file: &ObjectRef) -> String {
     property_name("key_pages", file)
 }
 
-/// The least and the greatest prefix of some encoded keys. Serial numbers, times and UUIDs of version 7 ascend in that order, so new
-/// ones lie outside of the ranges of all older segments.
+/// The least and the greatest prefix of some encoded keys. Serial numbers, times and UUIDs of version 7 ascend in that order, so
+/// new ones lie outside of the ranges of all older segments.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeyRange {
     least: u128,
@@ -71,7 +71,7 @@ impl KeyRange {
     }
 }
 
-/// The hashes and the positions of a page. Both are empty behind the last page.
+/// The byte ranges of the hashes and of the positions of a page. Both are empty past the last page.
 fn page_ranges(file_bytes: u64, page: usize) -> [Range<u64>; 2] {
     entry_ranges(file_bytes, page as u64 * PAGE_ENTRIES..(page as u64 + 1) * PAGE_ENTRIES)
 }
@@ -88,7 +88,7 @@ pub(super) fn key_directory(file: &ObjectRef, content: &[u8]) -> Option<KeyValue
         .then(|| KeyValue::new(directory_name(file), (0..).map_while(describe).collect::<String>()))
 }
 
-/// The first hash and the two checksums of a page.
+/// Parses a directory entry into the first hash and the two checksums of its page.
 fn parse_page(digits: &[u8]) -> Option<(u64, [u32; 2])> {
     let page = u128::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
     Some(((page >> 64) as u64, [(page >> 32) as u32, page as u32]))
@@ -105,7 +105,7 @@ impl Segment {
         (!self.parts.env.objects.is_at_hand(&file.path)).then_some(file)
     }
 
-    /// The range of the keys in a file. Small files have none, and neither do the local ones of versions before 0.3.0.
+    /// The range of the keys in a file. Small files have no range, and neither do local files written before version 0.3.0.
     pub(super) fn key_range(&self, file: &ObjectRef) -> Result<Option<KeyRange>> {
         if file.bytes < BOUNDED_BYTES_MIN {
             return Ok(None);

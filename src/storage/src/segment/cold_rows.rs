@@ -1,5 +1,5 @@
-//! A Parquet object that stays in a remote store. The Parquet reader asks for one page at a time, so the pages that a statement
-//! needs are first fetched into the block cache together.
+//! Reads a Parquet object that stays in a remote store. The Parquet reader requests one page at a time, so the pages that a
+//! statement needs are first fetched into the block cache together.
 
 use super::Segment;
 use super::block_table::BlockTable;
@@ -15,15 +15,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The footer and the page index are expected within so many bytes of the end, and this share of the file.
+/// The footer and the page index are expected within the last `FOOTER_BYTES.start` bytes plus the file's size divided by
+/// `FOOTER_SHARE`. That guess is capped at `FOOTER_BYTES.end`.
 const FOOTER_BYTES: Range<u64> = 64 << 10..1 << 20;
 const FOOTER_SHARE: u64 = 256;
-/// A read of so many adjacent rows is taken for a part of a scan.
+/// A read of at least this many adjacent rows is treated as part of a scan.
 const SCAN_ROWS_MIN: usize = 1024;
 /// The rows that the first miss of a scan reads ahead. Each further miss reads four times as many, up to `AHEAD_BYTES_MAX`.
 const AHEAD_ROWS: u32 = 8192;
 const AHEAD_BYTES_MAX: u64 = 8 << 20;
-/// The bytes that are fetched for the other columns of rows that were found by key, before any statement has asked for them.
+/// A lookup by key prefetches at most about this many bytes of the rows that it finds, including their other columns.
 const KEYED_BYTES_MAX: u64 = 1 << 20;
 
 /// Reading more rows than this for their values counts as a scan.
@@ -34,7 +35,7 @@ pub(super) const POINT_ROWS_MAX: usize = 256;
 pub(super) struct ColdRows {
     remote: Arc<RemoteObject>,
     blocks: Arc<BlockTable>,
-    /// Such an object is promoted by the readers of its vectors only, because the other columns are a small part of it.
+    /// An object with vectors is promoted only by reads of its vectors, because the other columns are a small part of it.
     has_vectors: bool,
     ahead_rows: AtomicU32,
 }
@@ -44,7 +45,7 @@ impl ColdRows {
         self.remote.object.bytes
     }
 
-    /// Whether the cache has got a whole copy meanwhile.
+    /// Whether the whole object has been downloaded into the cache since it was opened.
     pub(super) fn is_promoted(&self) -> bool {
         self.remote.env.objects.is_at_hand(&self.remote.object.path)
     }
@@ -66,7 +67,7 @@ impl ColdRows {
         Ok(Bytes::from(bytes).slice(start..end))
     }
 
-    /// Fetches pages that are about to be decoded, as far as one round allows.
+    /// Fetches pages that are about to be decoded, up to the byte limit of one round trip.
     pub(super) fn prefetch(&self, pages: Vec<Range<u64>>) -> Result<()> {
         let blocks: BTreeSet<usize> = pages.into_iter().flat_map(|page| self.blocks.covering(page)).collect();
         let mut bytes = 0;
@@ -92,7 +93,7 @@ impl ColdRows {
 }
 
 impl Segment {
-    /// Whether reading its columns may have to wait for a remote store.
+    /// Whether reading the segment's columns may have to wait for a remote store.
     pub(crate) fn has_cold_rows(&self) -> bool {
         !self.parts.env.objects.is_at_hand(&self.meta.data.path)
     }
@@ -129,7 +130,7 @@ impl Segment {
         self.prefetch_pages(&[key, &self.meta.columns].concat(), rows, KEYED_BYTES_MAX)
     }
 
-    /// As [`Self::prefetch_rows`], for as many of the first ranges as fit in about `bytes_max`.
+    /// Like [`Self::prefetch_rows`], but fetches only as many of the leading ranges as fit in about `bytes_max`.
     pub(crate) fn prefetch_pages(
         &self,
         columns: &[ColumnId],
@@ -143,13 +144,13 @@ impl Segment {
             return Ok(());
         }
         let file = self.data()?;
-        // Most readers go on to ask for the ids of their rows.
+        // Most callers read the ids of these rows next.
         let ids = file.row_ids().filter(|_| self.reads_row_ids());
         let places: Vec<usize> = columns.filter_map(|id| file.column(*id)).chain(ids).collect();
         self.prefetch_places(&file, &places, rows, bytes_max)
     }
 
-    /// As [`Self::prefetch_pages`], for columns that are given by their places in the file.
+    /// Like [`Self::prefetch_pages`], but the columns are given by their positions in the file.
     pub(super) fn prefetch_places(
         &self,
         file: &DataFile,
@@ -175,7 +176,7 @@ impl Segment {
         cold.fetch(blocks, if is_point { Access::Point } else { Access::Scan }).map(drop)
     }
 
-    /// The blocks of the object that hold those of the rows which the column cache lacks, up to about `bytes_max`.
+    /// The object's blocks that are needed to decode the rows that are missing from the column cache, up to about `bytes_max`.
     fn undecoded_blocks(
         &self,
         file: &DataFile,

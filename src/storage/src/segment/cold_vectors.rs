@@ -1,4 +1,4 @@
-//! Vectors that stay in a remote store, in a Parquet object or a flat file, and are read in its checksummed blocks.
+//! Reads vectors by range, in checksummed blocks, from a Parquet object or a flat file that stays in a remote store.
 
 use super::Segment;
 use super::block_table::BlockTable;
@@ -15,7 +15,7 @@ use quiver_index::{ColumnHead, ColumnParts, Element, RowPlaces};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A smaller file is downloaded in about the time of the round trips that reading it by range would add.
+/// A smaller file is downloaded whole, which takes about as long as the extra round trips of reading it by range.
 const RANGED_BYTES_MIN: u64 = 8 << 20;
 /// The size of a checksummed block of a flat file.
 const BLOCK_BYTES: u64 = 64 << 10;
@@ -32,11 +32,11 @@ pub(crate) struct ColdVectors {
 #[derive(Debug)]
 enum Form {
     Parquet(Arc<RowPlaces>, Arc<BlockTable>),
-    /// Single vectors can be read without the head.
+    /// A flat file. Its head is loaded lazily, because single vectors can be read without it.
     Flat(ColumnParts, Lazy<(), (Arc<ColumnHead>, Arc<Reservation>)>),
 }
 
-/// Knows which rows have a vector, and the blocks that hold them.
+/// Records which rows have a vector, and which blocks hold those vectors.
 pub(crate) struct Head<'a> {
     vectors: &'a ColdVectors,
     blocks: Blocks<'a>,
@@ -48,7 +48,7 @@ enum Blocks<'a> {
 }
 
 impl Head<'_> {
-    /// The bytes of a row's vector, or `None` if it is NULL.
+    /// The byte range of a row's vector, or `None` if it is NULL.
     pub(crate) fn place(&self, row: u32) -> Option<Range<u64>> {
         match &self.blocks {
             Blocks::Flat(head) if !head.is_present(row) => None,
@@ -90,7 +90,7 @@ impl Segment {
         is_ranged(&self.parts.env, vectors)
     }
 
-    /// Opens the vectors of a column, or those of an index, in the object that holds them. Reads their places, if they have any.
+    /// Opens the vectors of a column or an index in the object that holds them. Also reads the column's `.places` file, if any.
     pub(crate) fn cold_vectors(
         &self,
         object: &ObjectRef,
@@ -113,17 +113,17 @@ impl Segment {
         })
     }
 
-    /// Whether [`Self::cold_vectors`] has opened them.
+    /// Whether [`Self::cold_vectors`] has already opened these vectors.
     pub(crate) fn has_cold_vectors(&self, object: &ObjectRef, column: Option<ColumnId>) -> bool {
         self.parts.cold_vectors.made(self.vectors_key(object, column)).is_some()
     }
 
-    /// The columns of one Parquet object are told apart by the paths of their places.
+    /// The cache key of some vectors. The columns of one Parquet object are distinguished by the paths of their `.places` files.
     fn vectors_key<'a>(&'a self, object: &'a ObjectRef, column: Option<ColumnId>) -> &'a String {
         &column.and_then(|column| self.meta.places_file(column)).unwrap_or(object).path
     }
 
-    /// The length of the file tells the type of its elements. Checksums confirm that when any part is read.
+    /// Infers the element type of a flat file from its length. The checksums confirm the type when any part is read.
     fn column_parts(&self, object: &ObjectRef, dim: u16) -> Option<ColumnParts> {
         let mut parts =
             Element::ALL.into_iter().map(|element| ColumnParts::new(self.meta.rows, dim, element));
@@ -132,7 +132,7 @@ impl Segment {
 }
 
 impl ColdVectors {
-    /// The bytes of a row's vector. A NULL row has none, or zeros in a flat file.
+    /// The byte range of a row's vector. A NULL row has no range in a Parquet object, and a range of zeros in a flat file.
     pub(super) fn place(&self, row: u32) -> Option<Range<u64>> {
         match &self.form {
             Form::Parquet(rows, _) => {
@@ -142,7 +142,7 @@ impl ColdVectors {
         }
     }
 
-    /// Reads the head of a flat file, once.
+    /// Returns the head. For a flat file, the first call reads it from the store.
     pub(crate) fn head(&self, reading: &Reading) -> Result<Head<'_>> {
         let (parts, head) = match &self.form {
             Form::Parquet(_, table) => return Ok(Head { vectors: self, blocks: Blocks::Parquet(table) }),
@@ -159,7 +159,7 @@ impl ColdVectors {
         Ok(Head { vectors: self, blocks: Blocks::Flat(head) })
     }
 
-    /// Whether the blocks of some ascending rows take at most about `bytes_max`.
+    /// Whether the blocks that hold `rows` take at most about `bytes_max`. The rows must ascend.
     pub(crate) fn fit_in(&self, rows: impl Iterator<Item = u32>, bytes_max: u64) -> bool {
         let (mut bytes, mut read_to) = (0, 0);
         rows.filter_map(|row| self.place(row)).all(|place| {
@@ -179,7 +179,7 @@ impl ColdVectors {
         })
     }
 
-    /// Calls `each` with the vectors of rows, in their order, and leaves out NULLs.
+    /// Calls `each` with the vector of each row, in the given order. NULLs are skipped.
     pub(crate) fn each_vector(
         &self,
         rows: impl Iterator<Item = u32>,
@@ -226,7 +226,7 @@ impl ColdVectors {
         Ok(())
     }
 
-    /// The vectors of rows one after another, with zeros for NULLs.
+    /// Returns the concatenated vectors of `rows`, with zeros for NULLs.
     pub(super) fn values(&self, rows: &[u32]) -> Result<(Vec<f32>, NullBuffer)> {
         let access = if rows.len() <= POINT_ROWS_MAX { Access::Point } else { Access::Scan };
         self.remote.note_use(access);

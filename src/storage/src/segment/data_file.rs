@@ -1,4 +1,4 @@
-//! The Parquet object of a segment, opened: where its columns are and how runs of rows are decoded.
+//! The open Parquet object of a segment: locates its columns and decodes ranges of rows.
 
 use super::cold_rows::ColdRows;
 use super::source::Source;
@@ -23,11 +23,11 @@ use quiver_base::{ColumnId, Error, FIELD_ID_KEY, Result};
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-/// Bytes of a block, decoded, that the number of rows in it aims at; about a page.
+/// The target size of a decoded block, which determines its number of rows. It is about the size of a page.
 const BLOCK_BYTES: u64 = 64 * 1024;
 const BLOCK_ROWS: Range<u64> = 64..4096;
-/// The same for texts and byte strings of at least [`LONG_VALUE_BYTES`]. A search returns a few scattered rows, and pays for a whole
-/// block of each that is not cached.
+/// The target block size for texts and byte strings that average at least [`LONG_VALUE_BYTES`]. It is smaller because a search
+/// returns a few scattered rows, and has to decode a whole block for each row that is not cached.
 const LONG_VALUE_BLOCK_BYTES: u64 = 16 * 1024;
 const LONG_VALUE_BLOCK_ROWS_MIN: u64 = 4;
 const LONG_VALUE_BYTES: u64 = 256;
@@ -37,15 +37,15 @@ pub(super) struct DataFile {
     path: String,
     source: Source,
     metadata: ArrowReaderMetadata,
-    /// Place in the file by column id.
+    /// Maps each column id to the column's position in the file.
     columns: HashMap<ColumnId, usize>,
     commit_ts: usize,
     row_ids: Option<usize>,
     positions: Option<usize>,
     nan_columns: HashSet<ColumnId>,
-    /// First row of each row group, and the number of rows.
+    /// The first row of each row group, followed by the total number of rows.
     starts: Vec<u32>,
-    /// The shape of each column's blocks, by place.
+    /// The shape of each column's blocks, indexed by the column's position in the file.
     blocks: Vec<BlockShape>,
 }
 
@@ -65,7 +65,7 @@ impl DataFile {
                 Some(COMMIT_TS_FIELD_ID) => commit_ts = Some(at),
                 Some(ROW_ID_FIELD_ID) => row_ids = Some(at),
                 Some(POSITION_FIELD_ID) => positions = Some(at),
-                // A companion comes after its column, and is read instead of it.
+                // A numeric column's companion comes after that column in the file, and is read instead of it.
                 Some(id) => {
                     let id = if id >= COMPANION_FIELD_IDS { id - COMPANION_FIELD_IDS } else { id };
                     columns.extend(u16::try_from(id).ok().map(|id| (ColumnId(id), at)));
@@ -138,13 +138,13 @@ impl DataFile {
         self.starts.partition_point(|start| *start <= position) - 1
     }
 
-    /// About how much a column takes, decoded.
+    /// The approximate decoded size of a column.
     pub(super) fn column_bytes(&self, column: usize) -> u64 {
         let rows = u64::from(self.starts[self.starts.len() - 1]);
         rows * self.blocks[column].bytes / u64::from(self.blocks[column].rows)
     }
 
-    /// The average bytes of a column's values.
+    /// The average size of a column's values in bytes.
     pub(super) fn value_bytes(&self, column: usize) -> u64 {
         self.blocks[column].row_bytes
     }
@@ -153,12 +153,12 @@ impl DataFile {
         self.blocks[column].rows
     }
 
-    /// Whether the values of a column have at most about [`LONG_VALUE_BYTES`].
+    /// Whether the values of a column average at most about [`LONG_VALUE_BYTES`].
     pub(super) fn has_short_values(&self, column: usize) -> bool {
         u64::from(self.blocks[column].rows) >= BLOCK_BYTES / LONG_VALUE_BYTES
     }
 
-    /// Decodes rows of a row group, counted within it, as arrays of a block each; the last may be shorter.
+    /// Decodes rows of a row group into one array per block. The last array may be shorter. `rows` is relative to the group.
     pub(super) fn decode(&self, column: usize, group: usize, rows: Range<u32>) -> Result<Vec<ArrayRef>> {
         if let Some(cold) = self.cold() {
             cold.prefetch(self.pages(column, group, rows.clone()))?;
@@ -167,7 +167,7 @@ impl DataFile {
         self.decode_ranges(column, group, wanted, self.block_rows(column) as usize)
     }
 
-    /// Decodes some ascending rows of a row group, counted within it, and skips the others.
+    /// Decodes only the given rows of a row group. They must ascend, and are relative to the start of the group.
     pub(super) fn decode_rows(&self, column: usize, group: usize, rows: &[u32]) -> Result<ArrayRef> {
         let wanted = rows.iter().map(|row| *row as usize..*row as usize + 1);
         let arrays = self.decode_ranges(column, group, wanted, rows.len())?;
@@ -214,7 +214,7 @@ impl DataFile {
         }
     }
 
-    /// A value of the file's metadata.
+    /// Looks up a key in the file's key-value metadata.
     pub(super) fn property(&self, key: &str) -> Option<&str> {
         self.metadata()
             .file_metadata()
@@ -225,7 +225,7 @@ impl DataFile {
             .as_deref()
     }
 
-    /// The bytes that [`Self::decode`] reads: the dictionaries of a column, and the pages that hold the rows.
+    /// The byte ranges that [`Self::decode`] reads: the dictionaries of a column, and the pages that hold the rows.
     pub(super) fn pages(&self, column: usize, group: usize, rows: Range<u32>) -> Vec<Range<u64>> {
         let (schema, mut ranges) = (self.parquet_schema(), Vec::new());
         for leaf in (0..schema.num_columns()).filter(|leaf| schema.get_column_root_idx(*leaf) == column) {
@@ -270,7 +270,7 @@ impl DataFile {
     }
 }
 
-/// First row of each row group, and the number of rows; `None` if that is not `rows`.
+/// The first row of each row group, followed by the total number of rows. Returns `None` if the total differs from `rows`.
 fn group_starts(metadata: &ParquetMetaData, rows: u32) -> Option<Vec<u32>> {
     let mut starts = vec![0u32];
     for group in metadata.row_groups() {
@@ -287,7 +287,7 @@ fn nan_columns(metadata: &ParquetMetaData) -> HashSet<ColumnId> {
     list.flat_map(|ids| ids.split(',')).filter_map(|id| Some(ColumnId(id.parse().ok()?))).collect()
 }
 
-/// The rows of a block, and the bytes that they aim at.
+/// The number of rows in a block, and the target size from which it was derived.
 #[derive(Clone, Copy, Debug)]
 struct BlockShape {
     rows: u32,
@@ -296,7 +296,7 @@ struct BlockShape {
     row_bytes: u64,
 }
 
-/// Wide columns get short blocks.
+/// Chooses the block shape of each column. Columns with wide values get blocks with fewer rows.
 fn block_shapes(metadata: &ParquetMetaData, columns: usize) -> Vec<BlockShape> {
     let schema = metadata.file_metadata().schema_descr();
     let mut sizes = vec![(0u64, false); columns];
@@ -304,7 +304,7 @@ fn block_shapes(metadata: &ParquetMetaData, columns: usize) -> Vec<BlockShape> {
         for (leaf, chunk) in group.columns().iter().enumerate() {
             if let Some((bytes, is_string)) = sizes.get_mut(schema.get_column_root_idx(leaf)) {
                 *is_string = chunk.column_type() == Type::BYTE_ARRAY;
-                // A dictionary stores a repeated value once, and a block has it for each row.
+                // A dictionary stores a repeated value once, but a decoded block holds it for each row.
                 let decoded =
                     chunk.uncompressed_size().max(chunk.unencoded_byte_array_data_bytes().unwrap_or(0));
                 *bytes += u64::try_from(decoded).unwrap_or(0);

@@ -12,24 +12,26 @@ use parquet::file::metadata::KeyValue;
 use parquet::file::writer::SerializedFileWriter;
 use std::collections::BTreeMap;
 
-/// The rows of a row group wait in memory until it is full.
+/// The size limit of a row group. Its rows are buffered in memory until it is full.
 const ROW_GROUP_BYTES_MAX: usize = 128 << 20;
-/// Their vectors take at most this share of the memory limit, and so do their other columns. Several jobs write at once, and none is refused.
+/// The vectors of a row group take at most this share of the memory limit, and so do its other columns. The share is small
+/// because several jobs write concurrently, and none of them is refused memory.
 const ROW_GROUP_SHARE: usize = 16;
-/// An encoder uses about this much besides its encoded values. That of a 64-bit integer reports a megabyte, which it never touches.
+/// The approximate overhead of an encoder beyond its encoded values. The encoder for 64-bit integers reports a megabyte, but
+/// never touches that memory.
 const ENCODER_BYTES_MAX: usize = 64 << 10;
 
 pub(super) struct DataWriter {
     file: SerializedFileWriter<ObjectWriter>,
     factory: ArrowRowGroupWriterFactory,
-    /// The encoders of the current row group, one for each leaf column. Those of vectors stay unused.
+    /// The encoders of the current row group, one for each leaf column. The encoders of vector columns stay unused.
     leaves: Vec<ArrowColumnWriter>,
-    /// By position in the schema.
+    /// The vector columns, by their position in the schema.
     vectors: BTreeMap<usize, VectorPages>,
     vector_row_bytes: usize,
     group_rows: usize,
     group_rows_max: usize,
-    /// The bound on the vectors of a row group, and on its other columns.
+    /// The size limit that applies separately to the vectors of a row group and to its other columns.
     group_bytes: usize,
     chunks: Vec<WrittenChunk>,
 }

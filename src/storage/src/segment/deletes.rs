@@ -1,5 +1,5 @@
-//! The file of a delete bitmap: a frame whose body is as_of u64 | the segment's rows u32 | dead rows u32 | length u64 and the
-//! positions, as a roaring bitmap in its portable form.
+//! Writes and reads the file of a delete bitmap. It is a frame with this body: as_of u64 | rows in the segment u32 |
+//! dead rows u32 | length u64 | the dead positions, as a roaring bitmap in its portable format.
 
 use crate::frame::{Format, put_block};
 use crate::objects::Objects;

@@ -6,14 +6,14 @@ use parquet::basic::{Compression, Encoding, Type, ZstdLevel};
 use parquet::errors::Result;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 
-/// Pages end at whichever comes first, so that a few rows can be fetched without much around them.
+/// A page ends at the row limit or the byte limit, whichever comes first, so that fetching a few rows reads little else.
 const PAGE_ROWS_MAX: usize = 4096;
 const PAGE_BYTES: usize = 64 * 1024;
 /// Texts take much longer to decompress than numbers, and searches fetch them one by one.
 const TEXT_PAGE_BYTES: usize = 16 * 1024;
 /// Lists of floats other than `vector(n)` are mostly read whole, and need no index of small pages.
 const VECTOR_PAGE_BYTES: usize = 4 << 20;
-/// A dictionary is read before any page that uses it.
+/// Dictionaries are kept small, because a dictionary has to be read before any page that uses it.
 const DICTIONARY_BYTES_MAX: usize = 16 * 1024;
 
 pub(super) fn writer_properties(schema: &Schema) -> Result<WriterProperties> {
@@ -31,7 +31,7 @@ pub(super) fn writer_properties(schema: &Schema) -> Result<WriterProperties> {
             DataType::Utf8 | DataType::Binary => {
                 properties.set_column_data_page_size_limit(path, TEXT_PAGE_BYTES)
             }
-            // The bytes of embeddings do not repeat.
+            // Embeddings have no repeated bytes, so compression and dictionaries gain nothing.
             DataType::FixedSizeList(item, _) | DataType::List(item)
                 if matches!(item.data_type(), DataType::Float32 | DataType::Float16) =>
             {
@@ -41,12 +41,12 @@ pub(super) fn writer_properties(schema: &Schema) -> Result<WriterProperties> {
                     .set_column_statistics_enabled(path.clone(), EnabledStatistics::None)
                     .set_column_data_page_size_limit(path, VECTOR_PAGE_BYTES)
             }
-            // Integers, times and short decimals. zstd needs a match for the leading zeros of every value, which makes it several times
-            // slower to decode than packed differences. The encoding applies once the dictionary is full.
+            // Integers, times and short decimals. zstd needs a match for the leading zeros of every value, which makes it several
+            // times slower to decode than packed differences. The encoding applies once the dictionary is full.
             _ if leaf.physical_type() == Type::INT64 => properties
                 .set_column_compression(path.clone(), Compression::UNCOMPRESSED)
                 .set_column_encoding(path, Encoding::DELTA_BINARY_PACKED),
-            // These stay plain, because the Parquet library fails when it skips equal differences whose sum exceeds 32 bits.
+            // These columns stay plain, because the Parquet library fails when it skips equal deltas whose sum exceeds 32 bits.
             _ if leaf.physical_type() == Type::INT32 => {
                 properties.set_column_compression(path, Compression::UNCOMPRESSED)
             }

@@ -1,4 +1,5 @@
-//! The graphs of some segments as the beginning of that of another one, which has most of their rows. Knows no links.
+//! Finds the HNSW graphs of earlier segments that can seed the graph of a new segment, and maps their rows to their new
+//! positions. `quiver_index` extends the graphs.
 
 use super::{RowIds, Segment};
 use crate::segment::reader::Opened;
@@ -10,18 +11,18 @@ use quiver_index::{
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-/// Rows that an index is built over.
+/// The rows over which an index is built, and the existing graphs that the build can reuse.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct IndexedRows<'a> {
-    /// These; all if none are named.
+    /// The rows to index, or `None` for all rows.
     pub only: Option<&'a RowSet>,
-    /// Segments with graphs for the index that may go on in the new one, the largest first.
+    /// Segments whose graphs for this index may be reused in the new graph, the largest first.
     pub earlier: &'a [&'a Segment],
-    /// Graphs that grew over them while they were in memory.
+    /// Graphs that were built over these rows while they were in a memtable.
     pub memtable_index: &'a [Earlier<'a>],
 }
 
-/// A graph, and where its rows went.
+/// A graph of an earlier segment, and the new position of each of its rows.
 #[derive(Debug)]
 pub(super) struct Heritage {
     index: Arc<Opened<VectorIndex>>,
@@ -30,14 +31,14 @@ pub(super) struct Heritage {
 }
 
 impl Segment {
-    /// The graphs of `earlier` that can go on in this segment, beginning with the one that has most of its `vectors`.
+    /// The graphs of `earlier` that this segment can reuse, beginning with the graph that covers most of its `vectors`.
     pub(super) fn heritage(
         &self,
         earlier: &[&Segment],
         def: &VectorIndexDef,
         vectors: &VectorColumn,
     ) -> Vec<Heritage> {
-        // A merge is no worse off without a graph that it cannot read, and may be what repairs it.
+        // A merge can do without a graph that it cannot read, and building the graph again may be what repairs the index.
         let inherit = |earlier: &&Segment| {
             self.inherit_from(earlier, def, vectors).unwrap_or_else(|error| {
                 tracing::warn!(
@@ -53,7 +54,7 @@ impl Segment {
         all
     }
 
-    /// Returns `None` if the graph of `earlier` is of another kind than is declared now.
+    /// Returns `None` if `earlier` has no graph, or if its graph does not match the current definition of the index.
     fn inherit_from(
         &self,
         earlier: &Segment,
@@ -83,7 +84,7 @@ impl Segment {
 }
 
 impl Heritage {
-    /// The graph of an index file, if it was built as the index is declared now.
+    /// The graph in an index file, if it was built with the current definition of the index.
     pub(super) fn continuable<'a>(
         index: &'a VectorIndex,
         def: &VectorIndexDef,
@@ -95,7 +96,7 @@ impl Heritage {
         (graph.metric() == def.metric && graph.params() == params && graph.dim() == dim).then_some(graph)
     }
 
-    /// XX001 if the graph's file is damaged: to be asked after it has gone on in another one.
+    /// Fails with XX001 if the graph's file is damaged. Call this after the graph has been reused in another graph.
     pub(super) fn intact(&self) -> Result<()> {
         self.index.intact()
     }

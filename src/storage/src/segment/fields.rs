@@ -1,5 +1,5 @@
-//! Values that are computed from the rows of a segment, such as the fields of documents that filters extract. They lie in the cache of
-//! decoded columns beside the stored ones.
+//! Caches values that are computed from the rows of a segment, such as the document fields that filters extract. They share the
+//! cache of decoded columns with the stored columns.
 
 use super::Segment;
 use crate::caches::column_cache::BlockKey;
@@ -13,16 +13,17 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A segment forgets its fields when filters have asked for more than this many.
+/// A segment forgets all its cached fields when filters have requested more than this many.
 const FIELDS_MAX: usize = 64;
 
-/// The numbers under which the cache has a segment's fields. They count down, away from the places of stored columns.
+/// The column numbers under which a segment's fields are cached. They count down from `u32::MAX`, so they cannot collide with the
+/// positions of stored columns.
 #[derive(Debug, Default)]
 pub(super) struct FieldNumbers(Mutex<Numbered>);
 
 #[derive(Debug, Default)]
 struct Numbered {
-    /// The names that were forgotten. No number is used twice, because the cache may still have its values.
+    /// How many names have been forgotten. No number is used twice, because the cache may still hold values under it.
     forgotten: u32,
     names: Vec<String>,
     /// The first and the latest range of rows from which each field was extracted, by its number.
@@ -30,7 +31,7 @@ struct Numbered {
 }
 
 impl FieldNumbers {
-    /// The number of a field that has been extracted, and two of its ranges.
+    /// The number of a field that has been extracted, with the first and the latest range of rows from which it was extracted.
     fn extracted(&self, name: &str) -> Option<(u32, [Range<u32>; 2])> {
         let Numbered { forgotten, names, extracted } = &*self.0.lock();
         let number =
@@ -38,7 +39,7 @@ impl FieldNumbers {
         Some((number, extracted.get(&number)?.clone()))
     }
 
-    /// Returns `None` if the numbers are used up.
+    /// Returns the number of a field, and assigns one if it has none. Returns `None` if the numbers are used up.
     fn of(&self, name: &str) -> Option<u32> {
         let Numbered { forgotten, names, extracted } = &mut *self.0.lock();
         let at = names.iter().position(|known| known == name).unwrap_or_else(|| {
@@ -75,7 +76,7 @@ impl Segment {
         self.derived(&name, rows.clone(), extract)
     }
 
-    /// Whether no filter has extracted a field yet.
+    /// Whether no filter has extracted this field yet.
     pub(crate) fn awaits_extraction(&self, layout: &TableLayout, field: &DocumentField) -> bool {
         self.parts.fields.extracted(&cached_name(layout, field)).is_none()
     }

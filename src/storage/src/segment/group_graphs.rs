@@ -1,11 +1,11 @@
-//! The hnsw file of a segment that is grouped by a partition key. It holds the graph over all rows, and a graph for each large group,
-//! so that a search for one key walks a graph of that key's rows alone.
+//! Writes and reads the hnsw file of a segment that is grouped by a partition key. The file holds the graph over all rows and a
+//! graph for each large group, so that a search for one key traverses only that key's rows.
 //!
 //! ```text
 //! header 64 bytes | graph of all rows | graph of each group | directory | entries u32 | crc32c of directory and entries
 //! ```
-//! Each graph is an ordinary hnsw file, padded to a multiple of 64 bytes. A directory entry has the first row and the end row as u32,
-//! and the offset and the length of the graph as u64. The first entry is that of all rows.
+//! Each graph is an ordinary hnsw file, padded to a multiple of 64 bytes. A directory entry has the first row and the end row as
+//! u32, and the offset and the length of the graph as u64. The first entry describes the graph of all rows.
 
 use super::extend::Heritage;
 use super::parts::named;
@@ -24,8 +24,8 @@ const MAGIC: [u8; 8] = *b"QVGROUPS";
 const VERSION: u32 = 1;
 const ALIGN: usize = 64;
 const ENTRY_BYTES: usize = 24;
-/// A group gets a graph from this fraction of `index_rows_min` on. Even where the graph is not walked, its codes are compared
-/// faster than the vectors.
+/// A group gets a graph if it has at least `index_rows_min` divided by this many rows. Even a search that does not traverse the
+/// graph benefits, because its codes are faster to compare than the vectors.
 const ROWS_MIN_DIVISOR: usize = 4;
 
 /// The graphs of an opened file. Each is opened when it is first needed.
@@ -80,7 +80,7 @@ impl GroupGraphs {
         Ok(GroupGraphs { entries: entries.ok_or_else(|| corrupt("a graph lies outside of the file"))? })
     }
 
-    /// The group that contains some rows, with its graph, if it has one.
+    /// The group that contains all of `rows`, with its graph. Returns `None` if no such group has a graph.
     pub(crate) fn containing(&self, rows: &Range<u32>) -> Result<Option<(Range<u32>, &VectorIndex)>> {
         let groups = self.entries.get(1..).unwrap_or_default();
         let before = groups.partition_point(|entry| entry.rows.start <= rows.start);
@@ -107,7 +107,7 @@ fn corrupt(what: &str) -> Error {
     Error::corrupt(format!("grouped graphs: {what}"))
 }
 
-/// What the graphs of a segment's groups are built from.
+/// The inputs for building the graphs of a segment's groups.
 pub(super) struct GroupBuild<'a> {
     pub(super) index: &'a VectorIndexDef,
     pub(super) vectors: &'a VectorColumn,
@@ -206,7 +206,7 @@ impl Segment {
     }
 }
 
-/// An earlier graph of a group, if it was built as the index is declared now. `successors` are the new positions of its rows.
+/// An earlier graph of a group, if it was built with the index's current definition. `successors` are its rows' new positions.
 fn inherit<'a>(
     group: &Range<u32>,
     entry: &'a Entry,

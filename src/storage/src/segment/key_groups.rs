@@ -46,8 +46,8 @@ impl KeyGroups {
 }
 
 impl Segment {
-    /// The directory of the segment's groups. Returns `None` if the segment is not grouped by the table's current partition key, or if
-    /// there is no memory for the directory.
+    /// The directory of the segment's groups. Returns `None` if the segment is not grouped by the table's current partition key,
+    /// or if there is no memory for the directory.
     pub(crate) fn key_groups(&self, layout: &TableLayout) -> Result<Option<Arc<KeyGroups>>> {
         let Some(column) = layout.partition_key.filter(|key| self.meta.grouped_by == Some(*key)) else {
             return Ok(None);

@@ -9,21 +9,21 @@ use quiver_base::Result;
 use quiver_base::key::{KeyEncoder, key_hash};
 use std::sync::Arc;
 
-/// Fewer keys are looked up in a local file sooner than its range is read.
+/// With fewer keys than this, looking them up in a local file is faster than reading the file's key range first.
 const BOUNDED_KEYS_MIN: usize = 32;
 
 /// A row that has a wanted key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyMatch {
-    /// Which of the wanted keys.
+    /// The index of the key in the list of wanted keys.
     pub wanted: usize,
     /// The row's position.
     pub position: u32,
 }
 
 impl Segment {
-    /// Rows, dead ones included, that have one of the wanted keys, compared by value. `wanted` are encodings by
-    /// [`crate::encode_key`]. A segment that has no file for the key makes an index in memory, once.
+    /// Finds the rows, including dead rows, whose key equals one of `wanted`. The keys must be encoded by
+    /// [`crate::encode_key`]. A segment that has no file for the key builds an index in memory on first use.
     pub fn find_keys(&self, layout: &TableLayout, key: &KeyDef, wanted: &[&[u8]]) -> Result<Vec<KeyMatch>> {
         let mut found = self.key_candidates(layout, key, wanted)?;
         if found.is_empty() {
@@ -34,7 +34,7 @@ impl Segment {
             self.prefetch_keyed_rows(&key.columns, &rows)?;
         }
         let values = match found.as_slice() {
-            // As it lies: it is looked at only.
+            // A range read avoids a copy, and the value is only compared.
             [only] => self.read_arrays(layout, &key.columns, only.position..only.position + 1)?,
             _ => {
                 let positions: Vec<u32> = found.iter().map(|candidate| candidate.position).collect();

@@ -1,4 +1,4 @@
-//! What a manifest says of one segment. Names objects; opens none.
+//! The manifest entry of one segment. It names the segment's objects but does not open them.
 
 use crate::indexes::ordered::ORDERED;
 use crate::objects::ObjectRef;
@@ -14,40 +14,41 @@ pub struct SegmentMeta {
     pub id: SegmentId,
     /// The segment's row count, dead rows included.
     pub rows: u32,
-    /// The columns it has. Others were added later or are gone.
+    /// The columns that the segment stores. Any other column of the table was added later, or had already been dropped.
     pub columns: Vec<ColumnId>,
     /// The rows, as Parquet.
     pub data: ObjectRef,
-    /// Checksums of its blocks, so that a few rows can be read without reading all of it first.
+    /// The checksums of the blocks of `data`, so that a few rows can be verified without reading the whole object.
     pub data_blocks: Vec<u32>,
-    /// For each `vector(n)` column, the places of its vectors in `data`, under the complement of its id. Earlier releases
-    /// overlook such an entry and decode the Parquet column. Their own segments have a flat file here, under the id itself.
+    /// For each `vector(n)` column, the file that locates its vectors in `data`, under the bitwise complement of the column id.
+    /// Earlier releases ignore such an entry and decode the Parquet column. Segments that they wrote have a flat file here
+    /// instead, under the column id itself.
     pub vectors: Vec<(ColumnId, ObjectRef)>,
     /// Vector indexes built so far: graphs and lists.
     pub graphs: Vec<(IndexId, ObjectRef)>,
-    /// Flat files of the indexes among them that are over computed vectors.
+    /// The flat vector files of those indexes that are built over computed vectors.
     pub index_vectors: Vec<(IndexId, ObjectRef)>,
-    /// Key indexes, with the columns that each is over.
+    /// The key indexes, each with its columns.
     pub keys: Vec<(IndexId, Vec<ColumnId>, ObjectRef)>,
-    /// Ids of its rows.
+    /// The ids of the segment's rows.
     pub row_ids: RowIds,
-    /// Commit timestamp of the oldest row. Says nothing when there is an override.
+    /// The commit timestamp of the oldest row. Meaningless if `commit_override` is set.
     pub min_ts: Timestamp,
-    /// Commit timestamp of the newest row. Says nothing when there is an override.
+    /// The commit timestamp of the newest row. Meaningless if `commit_override` is set.
     pub max_ts: Timestamp,
-    /// The commit timestamp of all rows, when it was not known as they were written.
+    /// The commit timestamp of all rows, if it was not yet known when they were written.
     pub commit_override: Option<Timestamp>,
-    /// Dead rows.
+    /// The bitmap of dead rows, if one has been published.
     pub deletes: Option<DeletesRef>,
-    /// Files of indexes over one column.
+    /// The files of value indexes and BM25 indexes, and the outlines of index files.
     #[serde(default)]
     pub lookups: Vec<LookupFile>,
-    /// The partition key by which its rows are ordered. Earlier releases refuse a manifest that has this field.
+    /// The partition key by which the rows are ordered. Earlier releases refuse a manifest that has this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grouped_by: Option<ColumnId>,
 }
 
-/// A file of an index over one column: the index, its column, how its values are coded.
+/// The file of an index over one column: the index id, the column, the encoding of its values, and the object.
 pub(crate) type LookupFile = (IndexId, ColumnId, LookupCode, ObjectRef);
 
 /// A published bitmap of dead rows.
@@ -55,17 +56,17 @@ pub(crate) type LookupFile = (IndexId, ColumnId, LookupCode, ObjectRef);
 pub struct DeletesRef {
     /// The bitmap of positions.
     pub object: ObjectRef,
-    /// It holds every delete committed up to here.
+    /// The bitmap holds every delete that was committed up to this timestamp.
     pub as_of: Timestamp,
     /// How many rows are dead.
     pub count: u32,
 }
 
-/// Marks the name of a graph whose build has checked its links against the full vectors. A name is the only place in a manifest that
-/// earlier versions keep without understanding it.
+/// Marks the file name of a graph whose build has checked its links against the full vectors. The mark is in the name because
+/// that is the only part of a manifest that earlier versions preserve without understanding it.
 pub(super) const CHECKED: &str = "-checked";
 
-/// Of a larger file of rows a search reads a small part.
+/// Searches are assumed to read only a small part of a Parquet object that is larger than this.
 const SEARCHED_DATA_BYTES_MAX: u64 = 64 << 20;
 
 impl SegmentMeta {
@@ -80,13 +81,13 @@ impl SegmentMeta {
             .chain(self.deletes.iter().map(|deletes| &deletes.object))
     }
 
-    /// Files that searches by vectors or by BM25 read.
+    /// The files that vector searches or BM25 searches read.
     pub(crate) fn searched_objects(&self) -> impl Iterator<Item = &ObjectRef> {
         self.vector_search_objects().chain(self.text_files())
     }
 
-    /// Files that any vector search reads: of vectors and of indexes over them, and that of rows, unless it is so large that a search reads
-    /// little of it.
+    /// The files that vector searches read: the vectors, the vector indexes, and the Parquet object unless it is so large that a
+    /// search reads little of it.
     pub(crate) fn vector_search_objects(&self) -> impl Iterator<Item = &ObjectRef> {
         let rows = self.searched_rows();
         let indexes = self.graphs.iter().chain(&self.index_vectors).map(|(_, object)| object);
@@ -98,7 +99,7 @@ impl SegmentMeta {
         (self.data.bytes <= SEARCHED_DATA_BYTES_MAX && !self.has_vectors_in_data()).then_some(&self.data)
     }
 
-    /// Bytes of all its objects.
+    /// The total size of the segment's objects in bytes.
     pub fn object_bytes(&self) -> u64 {
         self.objects().map(|object| object.bytes).sum()
     }
@@ -111,17 +112,17 @@ impl SegmentMeta {
         graphs.chain(keys).chain(self.lookups.iter().map(|(id, _, _, object)| (*id, object)))
     }
 
-    /// Rows that are not dead as of the published bitmap.
+    /// The number of rows that the published bitmap does not mark as dead.
     pub fn live_rows(&self) -> u32 {
         self.rows - self.deletes.as_ref().map_or(0, |deletes| deletes.count.min(self.rows))
     }
 
-    /// The oldest commit timestamp of a row, override applied.
+    /// The oldest commit timestamp of any row, taking `commit_override` into account.
     pub fn oldest_ts(&self) -> Timestamp {
         self.commit_override.unwrap_or(self.min_ts)
     }
 
-    /// The newest commit timestamp of a row, override applied: at or above it every row is committed.
+    /// The newest commit timestamp of any row, taking `commit_override` into account. At or after it, every row is committed.
     pub fn newest_ts(&self) -> Timestamp {
         self.commit_override.unwrap_or(self.max_ts)
     }
@@ -131,8 +132,8 @@ impl SegmentMeta {
         self.graphs.iter().find(|(id, _)| *id == index).map(|(_, object)| object)
     }
 
-    /// Whether the graph of an index comes from a version before 0.3.0, whose links may be poor among near-duplicates or under the
-    /// inner product.
+    /// Whether the graph of an index comes from a version before 0.3.0, whose links may be poor among near-duplicates or under
+    /// the inner product.
     pub(crate) fn has_unchecked_graph(&self, index: IndexId) -> bool {
         self.graph(index).is_some_and(|graph| graph.path.ends_with(".hnsw") && !graph.path.contains(CHECKED))
     }
@@ -150,13 +151,13 @@ impl SegmentMeta {
             .map(|(.., object)| object)
     }
 
-    /// The codes of an index over one column, if they have been written.
+    /// The file with the codes of an index over one column, if it has been written.
     pub fn lookup(&self, index: IndexId, column: ColumnId, code: LookupCode) -> Option<&ObjectRef> {
         let wanted = |(id, own, coded, _): &&LookupFile| (*id, *own, *coded) == (index, column, code);
         self.lookups.iter().find(wanted).map(|(.., object)| object)
     }
 
-    /// The rows in an index's order, if they have been written.
+    /// The file that lists the rows in an index's order, if it has been written.
     pub(crate) fn order(&self, index: IndexId) -> Option<&ObjectRef> {
         self.lookup(index, ORDERED.0, ORDERED.1)
     }
@@ -167,7 +168,7 @@ impl SegmentMeta {
         self.places_file(column).map(|_| &self.data).or_else(flat)
     }
 
-    /// The objects that reading all vector columns needs.
+    /// The objects that are needed to read all vector columns.
     pub(crate) fn vector_objects(&self) -> impl Iterator<Item = &ObjectRef> {
         self.vectors.iter().map(|(_, object)| object).chain(self.has_vectors_in_data().then_some(&self.data))
     }
@@ -187,7 +188,7 @@ impl SegmentMeta {
     }
 }
 
-/// Converts between the id of a column and that under which the manifest has its places.
+/// Converts between a column id and the id under which the manifest lists the column's `.places` file, in either direction.
 pub(super) fn places_id(column: ColumnId) -> ColumnId {
     ColumnId(!column.0)
 }

@@ -1,5 +1,5 @@
-//! Sealed segments: the objects that hold a shard's rows, how they are written and how they are read. Knows positions,
-//! columns and layouts; knows no visibility, no transactions and no manifest.
+//! Writes and reads sealed segments, the immutable objects that hold a shard's rows. This module works with positions, columns
+//! and layouts. Visibility, transactions and manifests are handled by its callers.
 
 mod block_table;
 mod blocks;
@@ -52,23 +52,23 @@ pub use writer::SegmentWriter;
 use parquet::errors::ParquetError;
 use quiver_base::{Error, SegmentId, ShardId};
 
-/// Parquet field ids of the columns that no user made: beyond any attnum; the first as Iceberg has it.
+/// The Parquet field ids of the system columns. They are greater than any attnum, and the row id has the same id as in Iceberg.
 const ROW_ID_FIELD_ID: i32 = 2_147_483_540;
 const COMMIT_TS_FIELD_ID: i32 = 2_147_483_530;
 const POSITION_FIELD_ID: i32 = 2_147_483_520;
 /// The field id of a [numeric column's companion](crate::columns::numerics) is that of the column plus this.
 const COMPANION_FIELD_IDS: i32 = 1 << 20;
 
-/// File metadata: ids of float columns that hold a NaN, which Parquet's statistics leave out.
+/// The key in the file metadata that lists the ids of float columns that hold a NaN, which Parquet's statistics leave out.
 const NAN_COLUMNS_KEY: &str = "quiver.nan_columns";
 
-/// A path that no object has had: a job that is tried again must not write over what a manifest names.
+/// Returns a path that no object has had, so that a retried job cannot overwrite an object that a manifest references.
 fn unique_path(shard: ShardId, segment: SegmentId, name: &str, extension: &str) -> String {
     let unique = (crate::random::unique() >> 32) as u32;
     format!("shards/{shard}/{segment}/{name}-{unique:08x}.{extension}")
 }
 
-/// A failed read or write of a Parquet object, by name. A full disk stays one.
+/// Converts a Parquet error into an error that names the object. An I/O error, such as a full disk, keeps its kind.
 fn object_error(path: &str, error: ParquetError) -> Error {
     if let ParquetError::External(source) = error {
         return match source.downcast::<std::io::Error>() {

@@ -1,4 +1,4 @@
-//! The parts of a segment beside its rows: vectors, graphs, value indexes, delete bitmaps; how they are opened and made.
+//! Opens and builds the parts of a segment other than its rows: vectors, graphs, value indexes and delete bitmaps.
 
 use super::data_file::DataFile;
 use super::extend::{Heritage, IndexedRows};
@@ -52,14 +52,14 @@ impl Segment {
         )
     }
 
-    /// The average bytes of a stored column's values, unless that would take a request to a remote store. A file that cannot be opened
-    /// fails when its rows are read.
+    /// The average size of a stored column's values, or `None` if finding it would take a request to a remote store. A file that
+    /// cannot be opened also gives `None`, and the error is reported when its rows are read.
     pub(crate) fn value_bytes(&self, id: ColumnId) -> Option<usize> {
         let file = self.parts.env.objects.is_at_hand(&self.meta.data.path).then(|| self.data())?.ok()?;
         Some(file.value_bytes(file.column(id)?) as usize)
     }
 
-    /// A stored column as it was when it was written: for who has no layout that knows it.
+    /// The definition of a stored column at the time it was written, for callers whose layout does not include the column.
     pub(crate) fn stored_column(&self, id: ColumnId) -> Result<ColumnDef> {
         let file = self.data()?;
         let place =
@@ -111,12 +111,12 @@ impl Segment {
         Ok(Arc::new(Opened::new(part, map)))
     }
 
-    /// The budget that its caches count against.
+    /// The memory budget that the segment's caches count against.
     pub(crate) fn budget(&self) -> &Arc<MemoryBudget> {
         &self.parts.env.memory
     }
 
-    /// Codes of a column's vectors, if there can be some: for a segment that waits for an index.
+    /// The quantized codes of a column's vectors, if they can be built. Searches use them while the segment waits for an index.
     pub(crate) fn codes(&self, column: ColumnId, vectors: &VectorColumn) -> Option<Arc<ColumnCodes>> {
         let make = || ColumnCodes::of_segment(vectors, &self.parts.env.memory);
         self.codes.get(column, || make().filter(|_| vectors.is_whole()))
@@ -147,7 +147,7 @@ impl Segment {
         Err(named(object, Error::corrupt(format!("it has {rows} rows, not {}", self.meta.rows))))
     }
 
-    /// Positions of rows that the published bitmap says are dead.
+    /// The positions of the rows that the published bitmap marks as dead.
     pub fn deletes(&self) -> Result<Option<Arc<RoaringBitmap>>> {
         let Some(deletes) = &self.meta.deletes else { return Ok(None) };
         let dead = self
@@ -156,7 +156,7 @@ impl Segment {
         Ok(Some(dead))
     }
 
-    /// The codes of an index's column. A segment that has no file for it makes an index in memory, once.
+    /// The codes of an index's column. A segment that has no file for the index builds it in memory on first use.
     pub(crate) fn lookup_index(
         &self,
         layout: &TableLayout,
@@ -185,7 +185,7 @@ impl Segment {
         index.map_err(|e| named(object, e))
     }
 
-    /// Makes the file of an index's codes durable; not in the meta until a publish puts it there.
+    /// Writes the file of an index's codes and makes it durable. It is not in the manifest until it is published.
     pub(crate) fn write_lookup(
         &self,
         shard: ShardId,
@@ -214,7 +214,7 @@ impl Segment {
         Ok(builder)
     }
 
-    /// The rows in an index's order. A segment that has no file for it makes an index in memory, once.
+    /// The rows in an index's order. A segment that has no file for the index builds it in memory on first use.
     pub(crate) fn order(&self, layout: &TableLayout, def: &OrderDef) -> Result<Arc<OrderIndex>> {
         self.parts.orders.get_while(
             def.file_id,
@@ -230,7 +230,7 @@ impl Segment {
         )
     }
 
-    /// Makes the file of an index's order durable; not in the meta until a publish puts it there.
+    /// Writes the file of an index's order and makes it durable. It is not in the manifest until it is published.
     pub(crate) fn write_order(
         &self,
         shard: ShardId,
@@ -258,8 +258,7 @@ impl Segment {
         Ok(builder)
     }
 
-    /// Builds an index over some rows and makes it durable; not in the meta until a publish
-    /// puts it there.
+    /// Builds a vector index over some rows and makes it durable. It is not in the manifest until it is published.
     pub fn build_index(
         &self,
         shard: ShardId,
@@ -294,7 +293,7 @@ impl Segment {
                 match built {
                     Ok(graph) => Ok(BuiltIndex { graph, vectors: Some(object) }),
                     Err(error) => {
-                        // What cannot be deleted now, garbage collection finds.
+                        // If the object cannot be deleted now, garbage collection removes it later.
                         drop(self.parts.env.objects.delete(&object.path));
                         Err(error)
                     }
@@ -362,7 +361,7 @@ impl Segment {
         })
     }
 
-    /// Shows a build over `total_rows` vectors in the progress of its job.
+    /// Registers a build over `total_rows` vectors in the progress report of its job, and returns the build's control.
     pub(super) fn begin_build(
         &self,
         index: &VectorIndexDef,
@@ -413,7 +412,7 @@ impl Segment {
             inherited = heritage.iter().try_for_each(Heritage::intact);
             drop(heritage);
             let built = match extended {
-                // It takes more memory, all of which is reserved before anything is written.
+                // Extending a graph takes more memory than building one, and reserves all of it before it writes anything.
                 Some(Err(error)) if error.state() == SqlState::OUT_OF_MEMORY => None,
                 other => other,
             };
@@ -428,14 +427,14 @@ impl Segment {
         };
         *watched.building.lock() = None;
         built.map_err(|e| {
-            // A canceled or starved build says nothing of the object.
+            // A cancellation has nothing to do with the object, so that error does not name it.
             if e.state() == SqlState::QUERY_CANCELED { e } else { e.context(format!("object \"{path}\"")) }
         })?;
         inherited.and_then(|()| vectors.intact())?;
         object.finish()
     }
 
-    /// The first damage of a file that is open.
+    /// The first damage that is found among the segment's open files, if any.
     pub(crate) fn damage(&self) -> Option<Error> {
         let parts = &self.parts;
         let data = parts.data.made().iter().find_map(|file| file.damage());
@@ -449,7 +448,7 @@ impl Segment {
             .or_else(|| parts.orders.made().iter().find_map(|index| index.intact().err()))
     }
 
-    /// Makes a bitmap of dead positions durable; not in the meta until a publish puts it there.
+    /// Writes a bitmap of dead positions and makes it durable. It is not in the manifest until it is published.
     pub fn write_deletes(
         &self,
         shard: ShardId,
@@ -460,7 +459,7 @@ impl Segment {
         deletes::write(&self.parts.env.objects, &path, self.meta.rows, as_of, dead)
     }
 
-    /// Reads and checks every object, where it is stored and by its own checksums; an error names the damaged one.
+    /// Reads and verifies every object, both in the store and against its internal checksums. An error names the damaged object.
     pub fn verify(&self) -> Result<()> {
         for object in self.meta.objects() {
             self.parts.env.objects.verify(object)?;
@@ -506,7 +505,7 @@ impl Segment {
     }
 }
 
-/// An error with the name of the object that it is about.
+/// Adds the object's path to an error.
 pub(super) fn named(object: &ObjectRef, error: Error) -> Error {
     error.context(format!("object \"{}\"", object.path))
 }

@@ -1,5 +1,6 @@
-//! The file that says where the vectors of one column lie in a segment's Parquet object. In a remote store, the file of the first
-//! vector column also has the object's blocks and footer, so that one request opens the object for range reads.
+//! Encodes and decodes the `.places` file, which locates the vectors of one column in a segment's Parquet object. In a remote
+//! store, the file of the first vector column also holds the object's block table and footer, so that one request opens the
+//! object for range reads.
 
 use super::block_table::BlockTable;
 use super::vector_pages::VectorPages;
@@ -50,7 +51,7 @@ impl Places {
         let rows = Arc::new(RowPlaces::new(rows, dim, runs, data.bytes)?);
         let blocks = has_blocks.then(|| BlockTable::decode(&mut reader, data.bytes)).transpose()?;
         reader.end()?;
-        // No vector can be read without them, not even by the merge that would free memory.
+        // This reservation must not fail. No vector can be read without the places, not even by a merge that would free memory.
         let memory = memory
             .reserve_unchecked(rows.memory_bytes() + blocks.as_ref().map_or(0, BlockTable::memory_bytes));
         Ok(Places { rows, blocks: blocks.map(Arc::new), _memory: memory })

@@ -48,11 +48,11 @@ impl Segment {
     }
 
     fn open_ranged(&self, file: &ObjectRef, outline: &ObjectRef) -> Result<RangedFile> {
-        // The outline is one block of the cache, whose bounds therefore cover it.
+        // The outline is cached as a single block, so the limits of the block cache apply to it.
         let (content, _) =
             self.remote_object(outline)?.blocks(&[(0..outline.bytes, outline.crc32c)], false)?;
         let remote = self.remote_object(file)?;
-        // A mapped file is quicker than cached blocks, so hits make the file hot too.
+        // A mapped file is faster than cached blocks, so cache hits also count towards promoting the file.
         remote.note_opening();
         RangedFile::open(&self.parts.env, file, remote, &content[0]).map_err(|error| named(outline, error))
     }

@@ -1,6 +1,6 @@
 //! Decodes the rest of a column in the background once a few of its blocks have been read singly, if the cache has room for it. A
-//! single block costs several times as much as one in a sequence. The short columns of a large new segment are decoded too, because it
-//! may replace segments that were read all the time.
+//! single block costs several times as much as one in a sequence. The short columns of a large new segment are decoded too,
+//! because it may replace segments that were read all the time.
 
 use super::Segment;
 use super::blocks::Blocks;
@@ -9,24 +9,24 @@ use quiver_base::yield_to_others;
 use std::cell::Cell;
 use std::collections::{HashMap, VecDeque};
 
-/// Blocks that are decoded one by one first.
+/// Read-ahead starts after this many blocks of a column have been decoded one at a time.
 const BLOCKS_MIN: u32 = 4;
 
-/// Blocks that are decoded at once. They take a few megabytes outside the memory limit.
+/// The number of blocks that are decoded in one step. They take a few megabytes outside the memory limit.
 const STEP_BLOCKS: u32 = 64;
 
-/// The blocks of a smaller segment are soon decoded by those who want them.
+/// A new segment with fewer rows is not read ahead, because statements soon decode all its blocks themselves.
 const NEW_ROWS_MIN: u32 = 65_536;
 
-/// Columns that wait: a thread reads one after the other, and ends when there are none.
+/// The queue of columns to decode. One thread works through it, and exits when it is empty.
 static WAITING: Mutex<Waiting> = Mutex::new(Waiting { columns: VecDeque::new(), is_read: false });
 
-/// More than these are left to whoever wants their rows.
+/// The maximum length of the queue. Further columns are decoded only when a statement reads them.
 const WAITING_MAX: usize = 64;
 
 struct Waiting {
     columns: VecDeque<Ahead>,
-    /// There is a thread that reads them.
+    /// Whether a thread is working through the queue.
     is_read: bool,
 }
 
@@ -35,7 +35,7 @@ struct Ahead {
     segment: Segment,
     /// The column's position in the file.
     column: usize,
-    /// Nobody has read it yet: it leaves half of the cache to others.
+    /// Whether no statement has read the column yet. Such a column is decoded only if half of the cache stays free.
     is_unread: bool,
 }
 
@@ -44,7 +44,7 @@ struct Ahead {
 pub(super) struct ReadAhead(Mutex<HashMap<usize, u32>>);
 
 impl ReadAhead {
-    /// Whether it is time to read on in a column: once.
+    /// Counts decoded blocks, and returns whether read-ahead should now start for the column. It returns true at most once.
     fn is_due(&self, column: usize, decoded: u32) -> bool {
         let mut columns = self.0.lock();
         let before = columns.entry(column).or_default();
@@ -69,7 +69,7 @@ fn read_waiting() {
 }
 
 impl Segment {
-    /// Blocks of a column had to be decoded for a few rows.
+    /// Records that blocks of a column had to be decoded for a few rows, and starts read-ahead if that has happened often enough.
     pub(super) fn note_decoded(&self, column: usize, blocks: u32) {
         if blocks == 0 || self.has_cold_rows() || !self.parts.ahead.is_due(column, blocks) {
             return;
@@ -77,7 +77,7 @@ impl Segment {
         Ahead { segment: self.clone(), column, is_unread: false }.enqueue();
     }
 
-    /// Has the columns of a segment decoded that was written just now. Blocks.
+    /// Queues the short columns of a newly written segment for decoding. The call blocks while it opens the Parquet object.
     pub(crate) fn read_ahead(&self) {
         let Some(Ok(file)) = (self.meta.rows >= NEW_ROWS_MIN && self.is_local()).then(|| self.data()) else {
             return;
@@ -110,7 +110,7 @@ impl Ahead {
         let Ahead { segment, column, is_unread } = self;
         let Ok(file) = segment.data() else { return };
         let cache = &segment.parts.env.columns;
-        // Long values would soon fill the cache, in which the keys and the columns of filters matter more.
+        // Long values would soon fill the cache, where key columns and filter columns matter more.
         let yields = is_unread || !file.has_short_values(column);
         let left_free = if yields { segment.parts.env.options.column_cache_bytes as u64 / 2 } else { 0 };
         if !cache.has_room(file.column_bytes(column) + left_free) {

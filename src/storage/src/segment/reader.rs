@@ -1,4 +1,4 @@
-//! An opened segment. Its objects are opened, and checked, when they are first wanted.
+//! An open segment, from which rows are read. Its objects are opened and verified on first use.
 
 use super::blocks::Blocks;
 use super::cold::{ColdLists, ColdOwners};
@@ -35,7 +35,7 @@ use std::ops::{Deref, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Fetching a segment with a Parquet object of this size again takes hardly longer than a round trip.
+/// A segment whose Parquet object has at most this size is small: fetching it again takes hardly longer than a round trip.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 
 /// A segment, open for reading. Cheap to clone.
@@ -44,27 +44,27 @@ pub struct Segment {
     pub(super) meta: Arc<SegmentMeta>,
     pub(super) parts: Arc<Parts>,
     pub(super) deletes: Arc<Lazy<(), Arc<RoaringBitmap>>>,
-    /// Of vectors that have no index yet.
+    /// The quantized codes of vectors that have no index yet.
     pub(super) codes: Arc<CodeCache>,
     pub(crate) computed: Arc<ComputedCache>,
 }
 
-/// What has been opened, shared by the versions of a segment that differ in deletes and graphs only.
+/// The open parts of a segment. They are shared by the versions of the segment that differ only in deletes and indexes.
 #[derive(Debug)]
 pub(super) struct Parts {
-    /// What the cache of decoded columns knows the segment by.
+    /// Identifies the segment in the cache of decoded columns.
     pub(super) number: u64,
     pub(super) ahead: ReadAhead,
     pub(super) fields: FieldNumbers,
     pub(super) env: Arc<StorageEnv>,
     pub(super) data: Files<(), DataFile>,
     pub(super) vectors: Files<ColumnId, Opened<VectorColumn>>,
-    /// By object path.
+    /// The vector indexes, by object path.
     pub(super) graphs: Files<String, Opened<VectorIndex>>,
     /// The graphs of large groups, by object path.
     pub(super) group_graphs: Files<String, Opened<GroupGraphs>>,
     pub(super) key_groups: Lazy<(), Arc<KeyGroups>>,
-    /// Vectors of indexes, by object path.
+    /// The computed vectors of indexes, by object path.
     pub(super) index_vectors: Files<String, Opened<VectorColumn>>,
     /// The objects that are read by range, and the lists and the vectors among them, by object path.
     pub(super) remote: Lazy<String, Arc<RemoteObject>>,
@@ -84,7 +84,7 @@ impl Drop for Parts {
     }
 }
 
-/// A part and the mapping that it reads.
+/// An open part of a segment, together with the memory mapping from which it reads.
 #[derive(Debug)]
 pub struct Opened<T> {
     part: T,
@@ -96,7 +96,7 @@ impl<T> Opened<T> {
         Opened { part, map }
     }
 
-    /// XX001 if the file is damaged: to be asked after reading, before anybody gets what came of it.
+    /// Fails with XX001 if the file is damaged. Call this after reading, before any result of the read is handed on.
     pub(crate) fn intact(&self) -> Result<()> {
         self.map.intact()
     }
@@ -145,7 +145,7 @@ impl Rows<'_> {
 }
 
 impl Segment {
-    /// Opens no object.
+    /// Creates a segment from its manifest entry, without opening any object.
     pub fn new(env: &Arc<StorageEnv>, meta: Arc<SegmentMeta>) -> Segment {
         static OPENED: AtomicU64 = AtomicU64::new(0);
         let is_small = meta.data.bytes <= SMALL_BYTES_MAX;
@@ -173,7 +173,7 @@ impl Segment {
         Segment { meta, parts, deletes: Arc::default(), codes: Arc::default(), computed: Arc::default() }
     }
 
-    /// This segment as another version of the manifest describes it; what is open is shared.
+    /// Returns this segment as another version of the manifest describes it. The two share the parts that are already open.
     pub fn with_meta(&self, meta: Arc<SegmentMeta>) -> Segment {
         if meta.data != self.meta.data {
             return Segment::new(&self.parts.env, meta);
@@ -188,7 +188,7 @@ impl Segment {
         self.parts.cold.retain(is_live);
         self.parts.owners.retain(is_live);
         self.parts.cold_vectors.retain(is_live);
-        // One that was made in memory gives way to its file.
+        // An index that was built in memory is discarded once it has a file.
         let has = |meta: &SegmentMeta, (id, column, code): &(IndexId, ColumnId, LookupCode)| {
             meta.lookup(*id, *column, *code).is_some()
         };
@@ -196,7 +196,7 @@ impl Segment {
         self.parts.orders.retain(|id| meta.order(*id).is_some() == self.meta.order(*id).is_some());
         self.parts.texts.retain(|id| meta.text_file(*id) == self.meta.text_file(*id));
         let deletes = if meta.deletes == self.meta.deletes { self.deletes.clone() } else { Arc::default() };
-        // They go with the last reader of a version that waits for an index.
+        // These caches serve a version that waits for an index, and are freed with the last reader of that version.
         let (codes, computed) = match meta.graphs == self.meta.graphs {
             true => (self.codes.clone(), self.computed.clone()),
             false => Default::default(),
@@ -204,7 +204,7 @@ impl Segment {
         Segment { meta, parts: self.parts.clone(), deletes, codes, computed }
     }
 
-    /// Whether its objects are files of this machine.
+    /// Whether the segment's objects are files on this machine.
     pub fn is_local(&self) -> bool {
         self.parts.env.objects.is_local()
     }
@@ -213,12 +213,12 @@ impl Segment {
         &self.parts.env
     }
 
-    /// What the manifest says.
+    /// The segment's manifest entry.
     pub fn meta(&self) -> &Arc<SegmentMeta> {
         &self.meta
     }
 
-    /// Rows, dead ones included.
+    /// The number of rows, including dead rows.
     pub fn rows(&self) -> u32 {
         self.meta.rows
     }
@@ -228,12 +228,12 @@ impl Segment {
         Ok(self.data()?.row_groups())
     }
 
-    /// Min, max and NULL counts of each row group, typed as `layout` has them.
+    /// The minimum, maximum and NULL count of each row group, with the types of `layout`.
     pub fn statistics(&self, layout: &TableLayout) -> Result<SegmentStatistics> {
         Ok(SegmentStatistics::new(self.data()?, layout))
     }
 
-    /// Rows at a range of positions, typed and named by `layout`.
+    /// Reads the rows at a range of positions, with the types and names of `layout`.
     pub fn read(&self, layout: &TableLayout, columns: &[ColumnId], rows: Range<u32>) -> Result<RecordBatch> {
         let count = rows.len();
         let arrays = self.read_arrays(layout, columns, rows)?;
@@ -253,13 +253,13 @@ impl Segment {
         self.arrays(layout, columns, &Rows::Range(rows))
     }
 
-    /// Rows at any positions, in their order.
+    /// Reads the rows at arbitrary positions, in the given order.
     pub fn take(&self, layout: &TableLayout, columns: &[ColumnId], positions: &[u32]) -> Result<RecordBatch> {
         let arrays = self.take_arrays(layout, columns, positions)?;
         batch_of(schema_of(layout, columns)?, arrays, positions.len())
     }
 
-    /// The column arrays, without names, of the rows at any positions, in their order.
+    /// The column arrays, without names, of the rows at arbitrary positions, in the given order.
     pub(super) fn take_arrays(
         &self,
         layout: &TableLayout,
@@ -343,7 +343,7 @@ impl Segment {
         opened.intact().map(|()| (values, nulls))
     }
 
-    /// Commit timestamps at a range of positions, override applied.
+    /// The commit timestamps of the rows at a range of positions, taking `commit_override` into account.
     pub fn commit_ts(&self, rows: Range<u32>) -> Result<Vec<Timestamp>> {
         if rows.start > rows.end || rows.end > self.meta.rows {
             return Err(Error::internal("rows beyond the end of a segment"));

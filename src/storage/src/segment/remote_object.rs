@@ -13,10 +13,10 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// An object is hot after so many uses, none of which came after a pause of `COOLING`.
+/// An object is hot after this many uses. A pause longer than `COOLING` restarts the count.
 const HOT_USES: u32 = 8;
 const COOLING: Duration = Duration::from_secs(300);
-/// An object that found no room is considered again after this time.
+/// If the cache had no room for an object, its promotion is attempted again no sooner than this.
 const PROMOTION_RETRY: Duration = Duration::from_secs(5);
 
 /// An object of a remote store, and its blocks in the cache.
@@ -24,7 +24,7 @@ const PROMOTION_RETRY: Duration = Duration::from_secs(5);
 pub(crate) struct RemoteObject {
     pub(super) env: Arc<StorageEnv>,
     pub(super) object: ObjectRef,
-    /// Identifies it in the block cache.
+    /// Identifies the object in the block cache.
     number: u64,
     heat: Mutex<Heat>,
 }
@@ -34,7 +34,7 @@ struct Heat {
     uses: u32,
     used_at: Option<Instant>,
     promoted_at: Option<Instant>,
-    /// Alive while a promotion waits or runs.
+    /// Has a strong reference for as long as a promotion is queued or running.
     promotion: Weak<Vec<Vec<ObjectRef>>>,
 }
 
@@ -49,7 +49,7 @@ impl Reading {
 }
 
 impl Segment {
-    /// The bytes of one of its objects that can be read without a request.
+    /// How many bytes of one of the segment's objects can be read without a request.
     pub(crate) fn cached_bytes(&self, object: &ObjectRef) -> u64 {
         if self.parts.env.objects.is_at_hand(&object.path) {
             return object.bytes;
@@ -69,7 +69,7 @@ impl Segment {
 }
 
 impl RemoteObject {
-    /// Ranges that the caller verifies and keeps itself.
+    /// Reads ranges without the block cache. The caller verifies and stores them itself.
     pub(super) fn read_uncached(&self, ranges: &[Range<u64>], reading: &Reading) -> Result<Vec<Mapped>> {
         let (read, reads) = self.env.objects.read_parts(&self.object.path, ranges)?;
         let blocks = read.into_iter().map(Mapped::from_bytes).collect();
@@ -83,7 +83,7 @@ impl RemoteObject {
         self.env.ranges.is_in_memory(self.id(range))
     }
 
-    /// Blocks in the order of `ranges`. Those that are not cached are fetched in one round trip. `check` verifies a block, given its
+    /// Reads blocks, in the order of `ranges`. Uncached blocks are fetched in one round trip. `check` verifies a block, given its
     /// position in `ranges`.
     pub(super) fn read(
         &self,
@@ -116,7 +116,7 @@ impl RemoteObject {
             if !claims.is_empty() {
                 let wanted: Vec<Range<u64>> = claims.iter().map(|(at, _)| ranges[*at].clone()).collect();
                 let bytes: u64 = wanted.iter().map(|range| range.end - range.start).sum();
-                // The bytes are held as they arrive, and again at aligned addresses.
+                // The bytes are held twice: as they arrive, and in a copy at an aligned address.
                 let _memory =
                     self.env.memory.try_reserve("Reading parts of remote objects", 2 * bytes as usize)?;
                 let mut fetched = Vec::with_capacity(claims.len());
@@ -144,7 +144,7 @@ impl RemoteObject {
         self.note_use_with(access, || vec![vec![self.object.clone()]]);
     }
 
-    /// Counts a use unless there was one just now. One statement opens an index several times.
+    /// Counts a use, unless another was counted a moment ago, because one statement opens an index several times.
     pub(super) fn note_opening(&self) {
         const SAME_USE: Duration = Duration::from_millis(100);
         let used_at = self.heat.lock().used_at;

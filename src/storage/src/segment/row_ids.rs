@@ -1,4 +1,4 @@
-//! The row ids of a segment as its manifest entry has them. A run without gaps costs two numbers.
+//! The row ids of a segment, as stored in its manifest entry. A run of ids without gaps takes only two numbers.
 
 mod columns;
 mod permuted;
@@ -13,8 +13,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Distinct row ids, each in a *slot* that is found without I/O. The slot is the row's position, except in a segment that is grouped by
-/// a partition key. There it is the rank of the id, and only the [`Segment`](crate::Segment) can tell the position.
+/// Distinct row ids, each in a *slot* that is found without I/O. The slot is the row's position, except in a segment that is
+/// grouped by a partition key. There it is the rank of the id, and only the [`Segment`](crate::Segment) can tell the position.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowIds(Form);
 
@@ -34,13 +34,13 @@ enum Form {
 impl Eq for RowIds {}
 
 impl RowIds {
-    /// From ids in ascending order; `None` if they are not, or too many.
+    /// Builds the set from ids in ascending order. Returns `None` if they do not strictly ascend, or if there are too many.
     pub fn from_ascending(ids: impl IntoIterator<Item = RowId>) -> Option<RowIds> {
         let mut builder = RowIdsBuilder::default();
         ids.into_iter().all(|id| builder.push(id)).then(|| builder.finish()).flatten()
     }
 
-    /// The manifest's form of ids that do not ascend.
+    /// Converts ids that do not ascend into the form in which the manifest stores them.
     pub(super) fn of_grouped(order: Permuted, for_earlier_releases: bool) -> RowIds {
         match for_earlier_releases {
             true => RowIds(Form::Permuted(Arc::new(order))),
@@ -83,7 +83,7 @@ impl RowIds {
         Some(RowIds(Form::Set(set)))
     }
 
-    /// How many.
+    /// The number of ids.
     pub fn len(&self) -> u32 {
         match &self.0 {
             Form::Run { rows, .. } => *rows,
@@ -93,17 +93,17 @@ impl RowIds {
         }
     }
 
-    /// Whether there is none.
+    /// Whether there are no ids.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The smallest.
+    /// The smallest id.
     pub fn first(&self) -> Option<RowId> {
         self.sorted().id_in(0)
     }
 
-    /// The largest.
+    /// The largest id.
     pub fn last(&self) -> Option<RowId> {
         self.sorted().id_in(self.len().checked_sub(1)?)
     }
@@ -122,7 +122,7 @@ impl RowIds {
         }
     }
 
-    /// The row in a slot.
+    /// The id of the row in a slot.
     pub(crate) fn id_in(&self, slot: u32) -> Option<RowId> {
         match &self.0 {
             Form::Run { first, rows } => (slot < *rows).then(|| RowId(first + u64::from(slot))),
@@ -132,7 +132,7 @@ impl RowIds {
         }
     }
 
-    /// The ids in a range of slots, cut to those that there are.
+    /// The ids in a range of slots. Slots past the end are ignored.
     fn slice(&self, slots: Range<u32>) -> Vec<RowId> {
         match &self.0 {
             Form::Run { first, rows } => {
@@ -152,7 +152,7 @@ impl RowIds {
         }
     }
 
-    /// All of them, by slot.
+    /// Iterates over all ids in the order of their slots.
     pub(super) fn iter(&self) -> Box<dyn Iterator<Item = RowId> + Send + '_> {
         match &self.0 {
             Form::Run { first, rows } => Box::new((*first..*first + u64::from(*rows)).map(RowId)),
@@ -171,7 +171,7 @@ pub(super) struct RowIdsBuilder {
 }
 
 impl RowIdsBuilder {
-    /// Adds an id; false if it is not above all before it.
+    /// Adds an id. Returns false if it is not greater than all earlier ids.
     pub(super) fn push(&mut self, id: RowId) -> bool {
         // `try_push` would scan a bitmap for its highest id each time.
         let ascends = self.last < Some(id) && self.ids.insert(id.0);
@@ -179,7 +179,7 @@ impl RowIdsBuilder {
         ascends
     }
 
-    /// `None` if there are more than a segment can hold.
+    /// Returns `None` if there are more ids than a segment can hold.
     pub(super) fn finish(self) -> Option<RowIds> {
         RowIds::from_set(self.ids)
     }

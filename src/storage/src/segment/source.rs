@@ -1,4 +1,4 @@
-//! The Parquet reader's door to a data object: nothing goes through it unchecked.
+//! Gives the Parquet reader access to a data object. Every byte is verified against its checksum before it is handed over.
 
 use super::cold_rows::ColdRows;
 use crate::objects::BlockMap;
@@ -10,13 +10,14 @@ use std::io::{self, Read};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-/// Bytes that the Parquet reader reads ahead of a page's header.
+/// The maximum size of one sequential read, which limits how far the Parquet reader reads past a page header.
 const STEP_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Debug)]
 pub(super) enum Source {
     Mapped(Arc<BlockMap>),
-    /// With the first error of one reader, because the Parquet reader turns errors into text.
+    /// An object that is read by range, and the first error of one reader. The error is kept here because the Parquet reader
+    /// turns errors into text.
     Cold(Arc<ColdRows>, Arc<OnceLock<Error>>),
 }
 
@@ -29,7 +30,7 @@ impl Source {
         }
     }
 
-    /// The reason for which a read has failed.
+    /// The error that made a read fail, if any.
     pub(super) fn failure(&self) -> Option<Error> {
         match self {
             Source::Mapped(map) => map.damage(),

@@ -1,4 +1,4 @@
-//! What a segment's Parquet footer knows of each row group, as predicates want it.
+//! Presents the row group statistics in a segment's Parquet footer in the form that predicates need for pruning.
 
 use super::data_file::DataFile;
 use crate::columns::conform;
@@ -40,7 +40,7 @@ impl SegmentStatistics {
             return conform(column, None, self.containers()).ok();
         };
         if let (true, End::Max) = (self.file.has_nan(id), end) {
-            // PostgreSQL's and Arrow's order: NaN is above all.
+            // PostgreSQL and Arrow both sort NaN above all other values.
             return match data_type {
                 DataType::Float32 => Some(Arc::new(Float32Array::from(vec![f32::NAN; self.containers()]))),
                 DataType::Float64 => Some(Arc::new(Float64Array::from(vec![f64::NAN; self.containers()]))),
@@ -55,11 +55,11 @@ impl SegmentStatistics {
         };
         let bounds = bounds.ok()?;
         let bounds = converted(&bounds, data_type).ok()?.unwrap_or(bounds);
-        // Intervals are stored as bytes, whose order is not theirs.
+        // Intervals are stored as bytes, which sort differently from the intervals, so their bounds are not used.
         (bounds.data_type() == data_type).then_some(bounds)
     }
 
-    /// `None` for nested columns.
+    /// Returns `None` for nested columns.
     fn converter(&self, place: usize) -> Option<StatisticsConverter<'_>> {
         let schema = self.file.schema();
         if schema.field(place).data_type().is_nested() {
@@ -76,7 +76,7 @@ impl ColumnStats for SegmentStatistics {
 
     fn min(&self, column: ColumnId) -> Option<ArrayRef> {
         let least = self.bound(column, End::Min)?;
-        // Numerics are compared with keys, and a key sorts before the values that have it.
+        // Numerics are compared by their sort keys, and a key sorts before the values that have that key.
         Some(least.as_binary_opt::<i64>().map_or_else(|| least.clone(), |values| Arc::new(keys(values))))
     }
 

@@ -1,5 +1,6 @@
-//! How Arrow types are stored where Parquet cannot hold them: an interval is 16 bytes, months i32, days i32, nanoseconds
-//! i64, little-endian; also inside arrays and rows. [`crate::columns::numerics`] covers numerics. Everything else is stored as it is.
+//! Converts Arrow types that Parquet cannot hold to and from their stored form. An interval is stored as 16 little-endian bytes
+//! (months i32, days i32, nanoseconds i64), also inside arrays and rows. [`crate::columns::numerics`] covers numerics. All other
+//! types are stored unchanged.
 
 use arrow::array::{Array, ArrayData, ArrayRef, make_array};
 use arrow::compute::{CastOptions, cast_with_options};
@@ -9,11 +10,11 @@ use std::sync::Arc;
 
 const INTERVAL_BYTES: i32 = 16;
 
-/// Field metadata that says so, for whoever reads the file without Quiver.
+/// The field metadata that describes this encoding, for programs other than Quiver that read the file.
 const ENCODING_KEY: &str = "quiver.encoding";
 const INTERVAL_ENCODING: &str = "interval: months i32, days i32, nanoseconds i64, little-endian";
 
-/// The field that a column is stored under. Always nullable: what a column forbids may change later.
+/// The field under which a column is stored. It is always nullable, because a column's constraints may change later.
 pub(super) fn stored_field(field: &Field) -> Field {
     let data_type = stored_type(field.data_type());
     let mut metadata = field.metadata().clone();
@@ -36,7 +37,7 @@ fn stored_type(data_type: &DataType) -> DataType {
     }
 }
 
-/// The field that a stored one was made from, nullable.
+/// Recovers the original field from a stored field. The result is nullable.
 pub(super) fn original_field(stored: &Field) -> Field {
     let mut metadata = stored.metadata().clone();
     match metadata.remove(ENCODING_KEY) {
@@ -57,7 +58,7 @@ fn original_type(stored: &DataType) -> DataType {
 }
 
 /// Converts an array to another type: between an interval and its stored form, between types that differ only in the names and
-/// metadata of what is nested, and to the wider type of a column that was altered without a rewrite.
+/// metadata of nested fields, and to the wider type of a column that was altered without a rewrite.
 pub(super) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
     if array.data_type() == to {
         return Ok(array.clone());

@@ -1,4 +1,4 @@
-//! Segments: written, read back, damaged.
+//! Tests that write segments, read them back and damage them.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -31,7 +31,7 @@ pub(super) struct Fixture {
 
 pub(super) const SHARD: ShardId = ShardId(7);
 
-/// Row groups of 100 rows.
+/// An environment whose row groups have 100 rows.
 pub(super) fn fixture() -> Fixture {
     let dir = tempfile::tempdir().unwrap();
     let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();

@@ -1,4 +1,4 @@
-//! The files of a segment's BM25 indexes: how they are opened and written.
+//! Opens and writes the files of a segment's BM25 indexes.
 
 use super::parts::named;
 use super::{LookupFile, Segment, unique_path};
@@ -10,7 +10,7 @@ use quiver_index::bm25::{Excerpt, QueryTerms};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// What the manifest lists the file of a BM25 index as, among the files of other indexes. No column has the id 0.
+/// The column and the code that mark a BM25 file among the other index files in the manifest. No real column has the id 0.
 const TEXT_FILE: (ColumnId, LookupCode) = (ColumnId(0), LookupCode::Items);
 /// A segment with this much data gets a file even if it has few rows.
 const DATA_BYTES_MIN: u64 = 256 << 10;
@@ -26,14 +26,14 @@ impl SegmentMeta {
         self.lookup(index, TEXT_FILE.0, TEXT_FILE.1)
     }
 
-    /// The files of all its BM25 indexes.
+    /// The files of all the segment's BM25 indexes.
     pub(crate) fn text_files(&self) -> impl Iterator<Item = &ObjectRef> {
         self.lookups.iter().filter(|file| is_text_file(file)).map(|(.., object)| object)
     }
 }
 
 impl Segment {
-    /// Whether it is large enough for a BM25 index to get a file, and has none yet.
+    /// Whether the segment is large enough for a BM25 index to get a file, but has none yet.
     pub(crate) fn lacks_text_file(&self, index: IndexId) -> bool {
         self.is_worth_text_files() && self.meta.text_file(index).is_none()
     }
@@ -43,7 +43,8 @@ impl Segment {
             || self.meta.data.bytes >= DATA_BYTES_MIN
     }
 
-    /// A BM25 index. A segment that has no file for it builds one for this process, once. Only then does the layout have to declare the index.
+    /// Opens a BM25 index. A segment that has no file for it builds a temporary index for this process on first use. Only in that
+    /// case does the layout have to declare the index.
     pub(crate) fn text_index(&self, layout: &TableLayout, index: IndexId) -> Result<Arc<TextFile>> {
         let open = || match self.meta.text_file(index) {
             Some(object) => self.open_text_file(object).map(Arc::new),
@@ -68,7 +69,7 @@ impl Segment {
         }
     }
 
-    /// A BM25 index that has at least these terms.
+    /// Opens a BM25 index, or an excerpt of it that covers at least these terms.
     pub(crate) fn text_index_for(
         &self,
         layout: &TableLayout,
@@ -89,7 +90,7 @@ impl Segment {
         Ok(file)
     }
 
-    /// Makes the file of a BM25 index durable. It is not in the manifest until a publish puts it there.
+    /// Writes the file of a BM25 index and makes it durable. It is not in the manifest until it is published.
     pub(crate) fn write_text_index(
         &self,
         shard: ShardId,

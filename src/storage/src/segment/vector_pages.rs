@@ -1,5 +1,6 @@
-//! Encodes a `vector(n)` column as uncompressed PLAIN pages of Parquet. The values of a page are the bytes of the Arrow arrays, and
-//! begin at a multiple of 64 in the file, so that searches read them in place. The work depends on the rows, not on their elements.
+//! Encodes a `vector(n)` column as uncompressed PLAIN pages of Parquet. The values of a page are the bytes of the Arrow arrays,
+//! and begin at a multiple of 64 in the file, so that searches read them in place. Encoding does work for each row, not each
+//! element.
 
 use arrow::array::{Array, ArrayRef, AsArray, FixedSizeListArray};
 use arrow::buffer::Buffer;
@@ -16,7 +17,8 @@ use std::collections::VecDeque;
 use std::io::{self, Read};
 
 const PAGE_BYTES: usize = 4 << 20;
-/// The alignment of the values in bytes. A page also has a multiple of so many rows, which [`quiver_index::RowPlaces`] finds fastest.
+/// The alignment of the values in bytes. The row count of a full page is also a multiple of this number, which makes lookups in
+/// [`quiver_index::RowPlaces`] fastest.
 pub(super) const ALIGN: usize = 64;
 
 /// Bytes of Thrift's compact protocol: an i32 with the next field id, a struct with the id after that, and the end of a struct.
@@ -33,7 +35,7 @@ const RLE: usize = 3;
 /// One column of a file that is being written.
 pub(super) struct VectorPages {
     pub(super) dim: u16,
-    /// The places of the rows that have been encoded.
+    /// The file offsets of the vectors that have been encoded so far.
     pub(super) runs: Vec<RowRun>,
     encoded_rows: u32,
     pending: VecDeque<FixedSizeListArray>,
@@ -43,7 +45,7 @@ pub(super) struct VectorPages {
 #[derive(Default)]
 struct Page {
     rows: usize,
-    /// Whether adjacent rows have a vector, and their number.
+    /// Stretches of adjacent rows: whether the rows of each have a vector, and how many rows it has.
     stretches: Vec<(bool, usize)>,
     values: Vec<Buffer>,
 }
@@ -141,7 +143,8 @@ impl VectorPages {
 }
 
 impl Page {
-    /// The header and the levels of a page at `offset`, and the number of levels. `defined` is the definition level of an element.
+    /// The header and the levels of a page at `offset`, and the number of levels. `defined` is the definition level of an
+    /// element.
     fn head(&self, dim: usize, defined: u8, offset: u64) -> (Vec<u8>, usize) {
         let (mut repetitions, mut definitions, mut levels) = (Vec::new(), Vec::new(), 0);
         for &(is_present, rows) in &self.stretches {

@@ -1,4 +1,5 @@
-//! The computed vectors of an index being written: its file begins with which rows have one, so they wait in a scratch file.
+//! Buffers the computed vectors of an index in a scratch file. They cannot be written directly, because the final file begins
+//! with a bitmap of the rows that have a vector.
 
 use crate::ComputedVectors;
 use crate::objects::{ObjectRef, Objects};
@@ -26,7 +27,7 @@ impl VectorSpill {
         Ok(VectorSpill { dim, element: computed.element(), file, present: BooleanBufferBuilder::new(0) })
     }
 
-    /// Adds rows, given as lists of f32 that the element can be.
+    /// Adds rows, given as lists of f32 values that the element type can represent.
     pub(super) fn append(&mut self, column: &ArrayRef) -> Result<()> {
         let lists = column.as_fixed_size_list();
         let values = lists.values().as_primitive::<Float32Type>();
@@ -64,7 +65,7 @@ impl VectorSpill {
             .into_inner()
             .map_err(|e| Error::io("writing vectors to a scratch file", e.into_error()))?;
         let mapped = if rows == 0 { Mapped::from_bytes([]) } else { Mapped::from_file(file.path())? };
-        // Every row was written whole.
+        // Every row was written in full, including NULL rows, so its offset follows from its number.
         let (row_bytes, present) = (self.element.row_bytes(self.dim), self.present.finish());
         let vectors =
             (0..rows).map(|row| present.value(row).then(|| &mapped[row * row_bytes..(row + 1) * row_bytes]));

@@ -1,5 +1,5 @@
-//! Rows become the objects of a segment: Parquet, the places of its vectors, and the files of keys and value indexes. Rows go by
-//! once, so memory holds a row group and the entries of those indexes.
+//! Writes rows as the objects of a segment: the Parquet object, the `.places` files of its vectors, and the files of keys and
+//! value indexes. Rows are streamed in one pass, so memory holds only one row group and the entries of those indexes.
 
 use super::block_table::BlockTable;
 use super::cold_keys::{KeyRange, key_directory};
@@ -30,7 +30,7 @@ use quiver_base::{
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Writes one segment. Dropped before [`SegmentWriter::finish`], it leaves no object.
+/// Writes one segment. If the writer is dropped before [`SegmentWriter::finish`], it leaves no object behind.
 pub struct SegmentWriter {
     env: Arc<StorageEnv>,
     shard: ShardId,
@@ -48,7 +48,7 @@ pub struct SegmentWriter {
     order: Option<(Permuted, Reservation)>,
     rows: u32,
     timestamps: Option<(Timestamp, Timestamp)>,
-    /// For the row group that is being filled. A flush frees more than it takes, so it is not refused.
+    /// The memory of the row group that is being filled. It is never refused, because a flush frees more memory than it takes.
     memory: Reservation,
 }
 
@@ -70,7 +70,7 @@ impl SegmentWriter {
         SegmentWriter::in_order(env, memory, shard, segment, layout, std::iter::empty())
     }
 
-    /// As [`SegmentWriter::new`], for rows that will come with these ids, which need not ascend.
+    /// Like [`SegmentWriter::new`], but announces the row ids in the order in which the rows will arrive. They need not ascend.
     pub(crate) fn in_order(
         env: &Arc<StorageEnv>,
         memory: &Arc<quiver_base::MemoryBudget>,
@@ -90,7 +90,7 @@ impl SegmentWriter {
         let path = object.path().to_owned();
         let parquet = DataWriter::new(object, &schema, env.options.row_group_rows, env.memory.limit_bytes())
             .map_err(|e| object_error(&path, e))?;
-        // Computed columns come behind the stored ones.
+        // Computed columns come after the stored columns.
         let place = |id: ColumnId| match layout.computed.iter().position(|it| it.def.id == id) {
             Some(at) => Ok(columns.len() + at),
             None => place(&columns, id),
@@ -174,7 +174,7 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// The layout's columns of a batch.
+    /// Extracts the columns of the layout from a batch.
     fn columns_of(&self, batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
         let places: HashMap<ColumnId, usize> = column_ids(batch.schema_ref()).iter().copied().collect();
         self.columns
@@ -186,7 +186,8 @@ impl SegmentWriter {
             .collect()
     }
 
-    /// An index of values that there is no memory for is left out: rows must get to disk without it, and are searched without it.
+    /// Adds rows to the value indexes. An index that runs out of memory is left out, because the rows must reach the disk in any
+    /// case and can be searched without it.
     fn append_lookups(&mut self, arrays: &[ArrayRef]) -> Result<()> {
         let mut failed = Ok(());
         let mut is_kept = |added: Result<()>| match added {
@@ -241,7 +242,7 @@ impl SegmentWriter {
             let positions = &order.positions[self.rows as usize..][..row_ids.len()];
             stored.push(Arc::new(Int32Array::from_iter_values(positions.iter().map(|at| *at as i32))));
         }
-        // Both stay far below 2^63.
+        // Row ids and timestamps stay far below 2^63.
         stored.push(Arc::new(Int64Array::from_iter_values(row_ids.iter().map(|id| id.0 as i64))));
         stored.push(Arc::new(Int64Array::from_iter_values(commit_ts.iter().map(|ts| ts.0 as i64))));
         let batch = RecordBatch::try_new(self.schema.clone(), stored)?;
@@ -250,12 +251,12 @@ impl SegmentWriter {
         written.map_err(|e| object_error(self.parquet.path(), e))
     }
 
-    /// Makes all objects durable. The meta has no graphs, no deletes and no commit override.
+    /// Makes all objects durable. The returned manifest entry has no graphs, no deletes and no commit override.
     pub fn finish(self) -> Result<SegmentMeta> {
         let objects = self.env.objects.clone();
         let mut made = Vec::new();
         self.write_objects(&mut made).inspect_err(|_| {
-            // Nothing names them; what cannot be deleted now, garbage collection finds.
+            // Nothing references these objects. If one cannot be deleted now, garbage collection removes it later.
             made.iter().for_each(|object| drop(objects.delete(&object.path)));
         })
     }
@@ -356,7 +357,7 @@ fn stored_schema(columns: &[ColumnDef], has_positions: bool) -> SchemaRef {
         has_positions.then(|| (Field::new("__position", DataType::Int32, false), POSITION_FIELD_ID));
     for (field, id) in companions.chain(positions).chain(system) {
         let mut name = field.name().clone();
-        // A user may have chosen the name; ids tell columns apart, but statistics are found by name.
+        // A user's column may have the same name. Ids distinguish columns, but statistics are looked up by name.
         while fields.iter().any(|field| *field.name() == name) {
             name.push('_');
         }

@@ -1,5 +1,5 @@
-//! Translates between the ids and the positions of a segment's rows. If the manifest cannot do so, two columns of the Parquet object
-//! do, and they are read through the column cache like any other.
+//! Translates between the ids and the positions of a segment's rows. If the manifest entry is not enough for that, two columns of
+//! the Parquet object are used, which are read through the column cache like any other.
 
 use crate::Segment;
 use crate::segment::data_file::DataFile;
@@ -9,11 +9,11 @@ use arrow::datatypes::{Int32Type, Int64Type};
 use quiver_base::{Error, Result, RowId};
 use std::ops::Range;
 
-/// The rows that are looked up at once. Each keeps its block in memory meanwhile.
+/// The number of rows that are looked up in one batch. Each row keeps its block in memory until the batch ends.
 const BATCH_ROWS: usize = 64 * 1024;
 
 impl Segment {
-    /// Whether the ids and the positions of its rows are read from the Parquet object.
+    /// Whether the ids and the positions of the segment's rows are read from the Parquet object.
     pub(crate) fn reads_row_ids(&self) -> bool {
         !self.meta.row_ids.slots_are_positions()
     }
@@ -27,7 +27,7 @@ impl Segment {
         Ok(self.row_ids(position..position.saturating_add(1))?.pop())
     }
 
-    /// The row ids at a range of positions, which is cut at the end of the segment.
+    /// The row ids at a range of positions. Positions past the end of the segment are ignored.
     pub fn row_ids(&self, rows: Range<u32>) -> Result<Vec<RowId>> {
         if self.meta.row_ids.slots_are_positions() {
             return Ok(self.meta.row_ids.slice(rows));
@@ -36,7 +36,7 @@ impl Segment {
         self.read_ids(&Rows::Range(rows.start.min(end)..end))
     }
 
-    /// The row ids at any positions, in their order.
+    /// The row ids at arbitrary positions, in the given order.
     pub(crate) fn row_ids_at(&self, positions: &[u32]) -> Result<Vec<RowId>> {
         if positions.iter().any(|position| *position >= self.meta.rows) {
             return Err(Error::internal("rows beyond the end of a segment"));

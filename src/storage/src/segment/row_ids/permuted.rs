@@ -1,14 +1,16 @@
 //! The row ids of a segment whose rows are grouped by a partition key, and are therefore not in the order of their ids.
 //!
-//! This is in memory while a segment is written. It stays there only if the manifest has it in the form that earlier releases need.
+//! This form is held in memory while a segment is written. Afterwards it is kept only if the manifest uses the format that
+//! earlier releases need.
 //!
-//! The positions divide into runs of ascending ids, at most one for each key. The stored form lists the run of each id, in ascending
-//! order of the ids. That takes about one byte a row for a few hundred keys, and next to nothing if each key was loaded in one piece.
+//! The positions divide into runs of ascending ids, at most one for each key. The stored form lists the run of each id, in
+//! ascending order of the ids. That takes about one byte a row for a few hundred keys, and next to nothing if each key was loaded
+//! in one piece.
 
 use super::RowIds;
 use quiver_base::{Error, Result, RowId};
 
-/// The bytes of a run's number. Each is stored in a plane of its own, because the upper ones are mostly zero.
+/// The number of bytes in a run's number. Each byte is stored in a plane of its own, because the upper bytes are mostly zero.
 const PLANES: usize = size_of::<u32>();
 
 /// Distinct row ids in any order.
@@ -25,7 +27,7 @@ pub(in crate::segment) struct Permuted {
 }
 
 impl Permuted {
-    /// From the id at each position.
+    /// Builds the permutation from the id at each position.
     pub(in crate::segment) fn new(ids: Vec<RowId>) -> Result<Permuted> {
         let mut positions: Vec<u32> = (0..).take(ids.len()).collect();
         positions.sort_by_key(|position| ids[*position as usize]);
@@ -53,7 +55,7 @@ impl Permuted {
             zstd::bulk::decompress(&runs, PLANES * rows).ok().filter(|it| it.len() == PLANES * rows)?;
         let run_of =
             |rank: usize| u32::from_le_bytes(std::array::from_fn(|plane| planes[plane * rows + rank]));
-        // First the length of each run, then the position of its next row.
+        // `next` first holds the length of each run, and then the position of the run's next row.
         let mut next = vec![0u32; rows];
         for rank in 0..rows {
             *next.get_mut(run_of(rank) as usize)? += 1;

@@ -1,4 +1,4 @@
-//! A damaged object is named and never served.
+//! Tests that a damaged object is named in the error and never served.
 
 use super::*;
 use crate::objects::ObjectRef;
@@ -51,7 +51,7 @@ fn full_segment(fixture: &Fixture) -> (TableLayout, SegmentMeta) {
     (layout, meta)
 }
 
-/// Reads everything that a query can.
+/// Reads everything that a query can read.
 fn read_all(segment: &Segment, layout: &TableLayout) -> Result<()> {
     segment.deletes()?;
     segment.vectors(ColumnId(2))?;
@@ -63,7 +63,7 @@ fn read_all(segment: &Segment, layout: &TableLayout) -> Result<()> {
     Ok(())
 }
 
-/// The process starts anew: nothing is mapped or known to be good.
+/// Simulates a restart, after which no object is mapped or verified.
 fn restarted(fixture: &Fixture) -> Arc<StorageEnv> {
     let objects = Objects::local(fixture.dir.path(), Arc::new(RealFs)).unwrap();
     StorageEnv::new(objects, MemoryBudget::unlimited(), StorageOptions::default())
@@ -118,7 +118,7 @@ fn a_flipped_bit_is_named_and_not_served() {
     open(&restarted(&fixture), &meta).verify().unwrap();
 }
 
-/// An index over all rows of `segment`, of the definition that [`full_segment`]'s graph has, going on from that graph.
+/// Builds an index over all rows of `segment`, with the definition of [`full_segment`]'s graph, reusing the graphs of `earlier`.
 fn rebuilt(segment: &Segment, layout: &TableLayout, earlier: &[&Segment]) -> Result<ObjectRef> {
     let index = VectorIndexDef {
         id: IndexId(60),
@@ -131,7 +131,7 @@ fn rebuilt(segment: &Segment, layout: &TableLayout, earlier: &[&Segment]) -> Res
     built.map(|built| built.graph)
 }
 
-/// A merge mends what it can: the rows are there, only the graph that would have gone on is not.
+/// A merge repairs the index if the rows are intact and only the graph that it would have reused is damaged.
 #[test]
 fn a_graph_is_built_anew_where_the_earlier_one_is_damaged() {
     let fixture = fixture();
@@ -152,7 +152,7 @@ fn a_graph_is_built_anew_where_the_earlier_one_is_damaged() {
     }
 }
 
-/// Whatever memory is enough to build a graph is enough where an earlier one could go on, though that takes more.
+/// Memory that suffices to build a graph also suffices when an earlier graph could be reused, although reuse takes more.
 #[test]
 fn going_on_from_a_graph_never_needs_more_memory_than_there_is() {
     let fixture = fixture();
@@ -181,7 +181,7 @@ fn going_on_from_a_graph_never_needs_more_memory_than_there_is() {
     assert!(refused > 5 && built > 5, "{refused} refused, {built} built");
 }
 
-/// Of a large data object only what is read is checked; the rest neither hinders nor gets through.
+/// In a large data object, only the blocks that are read are verified. Damage elsewhere neither fails the read nor reaches it.
 #[test]
 fn damage_elsewhere_does_not_hinder() {
     let fixture = fixture();
@@ -213,12 +213,12 @@ fn damage_elsewhere_does_not_hinder() {
     }
     assert!(good > 20 && refused > 5, "{good} {refused}");
     assert!(segment.verify().is_err());
-    // A manifest without block checksums: all of it is checked at once.
+    // If the manifest has no block checksums, the whole object is verified up front.
     let bare = SegmentMeta { data_blocks: Vec::new(), ..meta };
     assert!(open(&restarted(&fixture), &bare).take(&layout, &[ColumnId(1)], &[0]).is_err());
 }
 
-/// Checksums agree, the content is not what it must be: a mix-up, not a bad disk.
+/// The checksums match, but the objects belong to another segment. This is a mix-up rather than a bad disk.
 #[test]
 fn objects_of_another_segment_are_refused() {
     let fixture = fixture();

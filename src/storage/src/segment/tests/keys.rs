@@ -1,4 +1,4 @@
-//! Keys are found whether a file has them or not, and only equal ones.
+//! Tests that lookups find exactly the equal keys, whether or not the key has a file.
 
 use super::*;
 use crate::encode_key;
@@ -28,7 +28,7 @@ proptest! {
         let fixture = fixture();
         let (mut layout, batch) = table(&rows);
         let segment = open(&fixture.env, &write(&fixture.env, &layout, &batch, 77));
-        // One that came later than the segment.
+        // A key that was created after the segment.
         layout.keys.push(key(52, &[1, 2]));
         let (_, wanted_batch) = table(&wanted);
         for key in &layout.keys {

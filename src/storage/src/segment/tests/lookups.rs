@@ -1,4 +1,4 @@
-//! Candidates of a filter are the rows that a scan finds, whether a file has them or not.
+//! Tests that the candidates of a filter are the rows that a scan finds, whether or not the index has a file.
 
 use super::*;
 use crate::indexes::lookup::candidates;
@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 const ROWS: i32 = 2000;
 
-/// Numbers 0, 7, 14, … modulo 1000, each second one; and texts that begin alike.
+/// A table with the numbers 7 × row modulo 1000, of which every fifth is NULL, and with texts that share a prefix.
 fn table() -> (TableLayout, RecordBatch) {
     let mut layout = layout(vec![column(1, "a", &SqlType::Int4), column(2, "b", &SqlType::Text)]);
     layout.lookups = vec![lookup(50, 1), lookup(51, 2)];
@@ -46,7 +46,7 @@ fn candidates_are_the_rows_of_a_scan() {
     let segment = open(&fixture.env, &meta);
     segment.verify().unwrap();
     let bare = open(&fixture.env, &SegmentMeta { lookups: Vec::new(), ..meta });
-    // One that came later than the segment.
+    // An index that was created after the segment.
     layout.lookups.push(lookup(52, 1));
     for segment in [&segment, &bare] {
         let list: ArrayRef =
@@ -123,7 +123,7 @@ fn too_many_candidates_are_none() {
         found(&segment, &layout, 2, Allowed::Between(Bound::Included(all_alike), Bound::Unbounded)),
         None
     );
-    // Of another type than the column, or of a column without an index.
+    // No index applies if the value's type differs from the column's, or if the column has no index.
     let text: ArrayRef = Arc::new(StringArray::from(vec!["21"]));
     assert_eq!(found(&segment, &layout, 1, Allowed::Values(text.clone())), None);
     assert_eq!(found(&segment, &layout, 3, Allowed::Values(text)), None);
@@ -135,7 +135,7 @@ fn manifests_from_before_there_were_any_are_read() {
     let (layout, batch) = table();
     let meta = SegmentMeta { lookups: Vec::new(), ..write(&fixture.env, &layout, &batch, 2000) };
     let mut bytes = rmp_serde::to_vec(&meta).unwrap();
-    // A list of 15 fields, the last of them an empty list: without it.
+    // The entry is a list of 15 fields whose last is an empty list. Remove that field.
     assert_eq!((bytes[0], bytes.pop()), (0x9f, Some(0x90)));
     bytes[0] = 0x9e;
     assert_eq!(rmp_serde::from_slice::<SegmentMeta>(&bytes).unwrap(), meta);

@@ -1,4 +1,4 @@
-//! Segments in a store behind a network that fails, with a cache too small for one of them.
+//! Tests segments in a remote store with network failures, using a cache that is too small for one segment.
 
 use super::*;
 use crate::objects::ObjectsOptions;
@@ -33,7 +33,7 @@ fn a_failing_network_costs_time_only() {
     store.inject(Fault::Fail, 2);
     let meta = write(&open_env(&writer_dir), &layout, &batch, 500);
 
-    // Another node, which has none of it yet.
+    // Another node, which has cached nothing yet.
     let env = open_env(&reader_dir);
     let segment = open(&env, &meta);
     let wanted = crate::encode_key(&batch.columns()[..1], 321).unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! What is written is read, for every type, whichever way it is asked for.
+//! Tests that values of every type are read back as they were written, by every way of reading.
 
 use super::*;
 use crate::ColumnStats;
@@ -151,7 +151,7 @@ fn every_type_comes_back() {
         segment.verify().unwrap();
         assert_eq!(meta.rows as usize, rows);
         assert_eq!(segment.row_groups().unwrap().len(), rows.div_ceil(100));
-        // Twice: from the file, then from the cache.
+        // Read twice: first from the file, then from the cache.
         for _ in 0..2 {
             assert_eq!(segment.read(&layout, &ids(&layout), 0..rows as u32).unwrap(), batch, "{rows} rows");
         }
@@ -298,7 +298,7 @@ fn a_layout_may_have_changed_since() {
         column.missing = Some(value);
         column
     };
-    // a renamed, b dropped and another b made, c with a default, d with none.
+    // Column a is renamed, b is dropped and added again, c is added with a default, and d without one.
     let new = layout(vec![
         column(1, "z", &SqlType::Int4),
         added(3, "b", Arc::new(Int32Array::from(vec![42]))),
@@ -347,7 +347,7 @@ fn a_column_may_have_become_wider() {
     assert!(segment.read(&text, &[ColumnId(1)], 0..1).is_err());
 }
 
-/// A disk that fills up at any point costs the segment, nothing else.
+/// If the disk fills up at any point, only the new segment is lost.
 #[test]
 fn a_failed_segment_leaves_no_object() {
     let dir = tempfile::tempdir().unwrap();
@@ -382,7 +382,7 @@ fn a_failed_segment_leaves_no_object() {
     }
 }
 
-/// Fails once a number of changes has been made; removals are let through.
+/// A file layer that fails after a given number of changes. Removals always succeed.
 #[derive(Debug, Default)]
 struct FailingLater {
     left: std::sync::atomic::AtomicUsize,
@@ -531,7 +531,8 @@ fn without_memory_rows_are_read_and_not_kept() {
     assert!(memory.used_bytes() <= 10_000);
 }
 
-/// The positions of a vector column are reserved whatever the limit, here after the column cache has taken the last free byte.
+/// The positions of a vector column are reserved regardless of the limit, even after the column cache has taken the last free
+/// byte.
 #[test]
 fn cached_columns_give_way_to_the_positions_of_vectors() {
     let fixture = fixture();

@@ -1,4 +1,5 @@
-//! Files that something else makes shorter while a segment has them open: an error that names the file, and everything works once it is back.
+//! Tests files that another program truncates while a segment has them open. The error must name the file, and reads must work
+//! again once the file is restored.
 
 use super::*;
 use crate::ObjectRef;
@@ -38,7 +39,7 @@ fn every_file_of_a_segment_may_become_shorter_at_any_time() {
                 assert_eq!(error.state(), SqlState::DATA_CORRUPTED, "{error}");
                 assert!(error.message().contains(&object.path), "{error}");
             }
-            // As from a backup: under the same name, in place or not.
+            // Restore the file as from a backup, either in place or as a new file with the same name.
             if left % 2 == 0 {
                 std::fs::remove_file(&path).unwrap();
             }
