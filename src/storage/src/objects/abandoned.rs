@@ -1,14 +1,14 @@
-//! Remote reads that go on after the statement that began them was cancelled. The next statement that needs the same bytes takes the read over.
-//! Without this, a table could never be read by sessions whose `statement_timeout` is shorter than one fetch.
+//! Keeps remote reads running after the statement that began them was cancelled. The next statement that needs the same bytes
+//! takes the read over. Without this, sessions whose `statement_timeout` is shorter than one fetch could never read a table.
 
 use super::requests::{Requests, Running};
 use parking_lot::Mutex;
 use quiver_base::{Result, SqlState};
 use std::collections::VecDeque;
 
-/// Reads that nobody waits for, by what they read. Their number and their bytes are bounded.
+/// Reads that no statement waits for, keyed by the data that they read. Their number and their total size are limited.
 pub(super) struct Abandoned<K, T> {
-    /// Oldest first.
+    /// The key, the size and the request of each read, oldest first.
     reads: Mutex<VecDeque<(K, u64, Running<T>)>>,
     count_max: usize,
     bytes_max: u64,
@@ -19,14 +19,14 @@ impl<K: PartialEq, T> Abandoned<K, T> {
         Abandoned { reads: Mutex::default(), count_max, bytes_max }
     }
 
-    /// Takes a read over. It may have ended meanwhile.
+    /// Takes over an abandoned read, which may have finished in the meantime.
     pub(super) fn take(&self, key: &K) -> Option<Running<T>> {
         let mut reads = self.reads.lock();
         let at = reads.iter().position(|(other, ..)| other == key)?;
         reads.remove(at).map(|(.., read)| read)
     }
 
-    /// Waits for a read of so many bytes. If the caller is cancelled first, the read goes on, as far as the bounds allow.
+    /// Waits for a read of `bytes` bytes. If the caller is cancelled first, the read continues, as far as the limits allow.
     pub(super) fn wait(&self, requests: &Requests, key: K, bytes: u64, read: Running<T>) -> Result<T> {
         let answer = requests.wait_for(&read);
         if answer.as_ref().is_err_and(|error| error.state() == SqlState::QUERY_CANCELED) {
@@ -35,7 +35,8 @@ impl<K: PartialEq, T> Abandoned<K, T> {
         answer
     }
 
-    /// Reads that have ended make room. Running ones do not: they would displace each other, and none would ever end.
+    /// Keeps a read running. Finished reads are evicted to make room. Running reads are not, because they would displace each
+    /// other and none would ever finish.
     fn keep(&self, key: K, bytes: u64, read: Running<T>) {
         if bytes > self.bytes_max {
             return;

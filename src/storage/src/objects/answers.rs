@@ -1,19 +1,19 @@
-//! What a request that failed means: the words and the SQLSTATE for whoever asked, and whether it may go well if it is tried again.
+//! Interprets a failed request to a remote store: chooses the message and the SQLSTATE, and decides whether to retry.
 
 use super::missing;
 use quiver_base::{Error, SqlState};
 
-/// A failure.
+/// An interpreted failure of a request.
 pub(super) struct Failed {
-    /// The object, the cause, and a state.
+    /// The error for the caller, which names the object and the cause.
     pub(super) error: Error,
-    /// The server may do better in a while.
+    /// Whether the failure is transient, so that a retry may succeed.
     pub(super) passes: bool,
 }
 
-/// Codes of S3 that come with a status of which others of its kind never pass.
+/// S3 error codes that are transient although they come with an HTTP status that is otherwise permanent.
 const PASSING_CODES: [&str; 4] = ["RequestTimeout", "IncompleteBody", "ExpiredToken", "OperationAborted"];
-/// What the client says of settings that no server can help.
+/// Messages of the HTTP client that indicate a wrong configuration, which no retry can fix.
 const SETTINGS: [&str; 2] = ["redirect without LOCATION", "URL scheme is not allowed"];
 
 pub(super) fn explain(doing: &str, path: &str, error: object_store::Error) -> Failed {
@@ -42,7 +42,7 @@ pub(super) fn explain(doing: &str, path: &str, error: object_store::Error) -> Fa
                 let passes = PASSING_CODES.iter().any(|code| text.contains(code));
                 (SqlState::IO_ERROR, text, passes)
             }
-            // One of many deletes: the answer as a whole went well.
+            // One delete of a batch was denied. The response as a whole succeeded, so there is no HTTP status.
             None if text.contains("code: AccessDenied") => never(denied(&text)),
             None => {
                 let passes = !SETTINGS.iter().any(|words| text.contains(words));
@@ -52,7 +52,7 @@ pub(super) fn explain(doing: &str, path: &str, error: object_store::Error) -> Fa
         E::NotImplemented { .. } | E::NotSupported { .. } | E::InvalidPath { .. } => {
             (SqlState::FEATURE_NOT_SUPPORTED, text, false)
         }
-        // Of an unconditional write: another one of the same object is under way.
+        // For an unconditional write, this means that another write of the same object is in progress.
         E::AlreadyExists { .. } => (SqlState::IO_ERROR, text, true),
         _ => (SqlState::IO_ERROR, text, false),
     };
@@ -60,8 +60,8 @@ pub(super) fn explain(doing: &str, path: &str, error: object_store::Error) -> Fa
     Failed { error, passes }
 }
 
-/// Logs a refusal of the server's own store, and returns an error without the endpoint and the key. The client's role is not at fault, so the
-/// state is not 42501.
+/// Logs that the server's own store denied access, and returns an error without the endpoint and the key. The client's role is
+/// not at fault, so the SQLSTATE is not 42501. Other errors are returned unchanged.
 pub(super) fn for_clients(error: Error) -> Error {
     if !matches!(
         error.state(),
@@ -90,7 +90,7 @@ fn unaccepted(text: &str) -> (SqlState, String) {
     (SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
 }
 
-/// The HTTP status in an error's text: the errors of a listing come untyped.
+/// Extracts the HTTP status from the text of an error. The errors of a listing have no type that would carry it.
 fn status_in(text: &str) -> Option<u16> {
     let (_, rest) = text.split_once("status code: ")?;
     rest.get(..3)?.parse().ok()

@@ -1,4 +1,4 @@
-//! A mapped object that is checked block by block, when a block is first read.
+//! A mapped object that is verified block by block, as each block is first read.
 
 use super::{ObjectMap, ObjectRef, damaged};
 use bytes::Bytes;
@@ -7,10 +7,12 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Bytes that share a checksum: large enough that the list of them is short, small enough to read for one page.
+/// The size of a checksummed block. It is large enough to keep the list of checksums short, and small enough to read a whole
+/// block for one page.
 pub(super) const BLOCK_BYTES: usize = 1 << 20;
 
-/// A remote object has smaller blocks, because each is fetched whole, as long as that makes no more than `REMOTE_BLOCKS_MAX`.
+/// A remote object has smaller blocks, because each is fetched whole. They are enlarged if there would be more than
+/// `REMOTE_BLOCKS_MAX`.
 const REMOTE_BLOCK_BYTES_MIN: u64 = 16 << 10;
 const REMOTE_BLOCKS_MAX: u64 = 4096;
 
@@ -19,18 +21,18 @@ pub(super) fn remote_block_bytes(bytes: u64) -> u64 {
     bytes.div_ceil(REMOTE_BLOCKS_MAX).next_power_of_two().clamp(REMOTE_BLOCK_BYTES_MIN, BLOCK_BYTES as u64)
 }
 
-/// Blocks of an object.
+/// The number of blocks of `BLOCK_BYTES` in an object of this size.
 pub(super) fn count(bytes: u64) -> usize {
     bytes.div_ceil(BLOCK_BYTES as u64) as usize
 }
 
-/// A mapped object whose bytes have been checked before they are seen.
+/// A mapped object whose bytes are verified before a reader sees them.
 #[derive(Debug)]
 pub struct BlockMap {
     object: ObjectRef,
     map: Arc<ObjectMap>,
     bytes: Bytes,
-    /// Checksum of each block and whether it has been compared; none if all of the object has been checked.
+    /// The checksum of each block, and whether the block has been verified. Empty if the whole object has been verified.
     blocks: Vec<(u32, AtomicBool)>,
     damage: OnceLock<Error>,
 }
@@ -60,27 +62,27 @@ impl BlockMap {
         self.bytes.len()
     }
 
-    /// Whether it is empty.
+    /// Whether the object is empty.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// The first damage that was found: for readers that cannot hand errors on as they are.
+    /// The first damage that was found. This serves readers that cannot pass errors on unchanged.
     pub fn damage(&self) -> Option<Error> {
         self.intact().err().or_else(|| self.damage.get().cloned())
     }
 
-    /// XX001 if its file is damaged: to be asked after reading, since a block that was compared once is not compared again.
+    /// Fails with XX001 if the file is damaged. Call this after reading, because a verified block is not verified again.
     pub(crate) fn intact(&self) -> Result<()> {
         self.map.intact()
     }
 
-    /// Whether all of what was read of it until now was there.
+    /// Whether every read of the mapping so far has succeeded.
     pub(crate) fn is_whole(&self) -> bool {
         self.map.is_whole()
     }
 
-    /// A part of it. Damage in any block that the part touches is XX001 and names the object.
+    /// Reads a range of the object. Damage in any block that the range touches causes error XX001, which names the object.
     pub fn read(&self, range: Range<usize>) -> Result<Bytes> {
         if range.start > range.end || range.end > self.bytes.len() {
             return Err(Error::internal(format!(
@@ -96,7 +98,7 @@ impl BlockMap {
         Ok(self.bytes.slice(range))
     }
 
-    /// Two threads may both compare a block; that is cheaper than making one wait.
+    /// Verifies a block, unless that has been done. Two threads may both verify it, which is cheaper than making one wait.
     fn check(&self, block: usize) -> Result<()> {
         let (crc, checked) = &self.blocks[block];
         if checked.load(Ordering::Relaxed) {

@@ -1,6 +1,8 @@
-//! Copies of a remote store's objects in the cache folder: fetches them, and keeps them within the cache's bound and the disk's reserve.
+//! Manages the copies of remote objects in the cache directory: fetches them, and evicts them to respect the cache's size limit
+//! and the disk's reserve.
 //!
-//! A mapped copy cannot leave. Segments keep their files mapped between statements, so idle files are closed when the others do not make room.
+//! A mapped copy cannot be evicted. Segments keep their files mapped between statements, so idle files are closed when evicting
+//! the unmapped copies does not free enough room.
 
 use super::remote::RemoteStore;
 use super::{ObjectRef, Objects, Store};
@@ -13,15 +15,16 @@ use quiver_index::Mapped;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A file that was read within this time stays, unless the disk is short. Statements over more than the cache holds would otherwise fetch all
-/// of it again after each flush. Small files stay for about one statement, or many small tables would exceed the bound for good.
+/// A file that was read within this time is not closed, unless disk space is short. Statements that read more than the cache
+/// holds would otherwise fetch everything again after each flush. Small files are protected only for about one statement, because
+/// many small tables would otherwise exceed the limit permanently.
 const HOT: IdleMin = IdleMin { large: Duration::from_secs(10), small: Duration::from_millis(100) };
 /// Promotions and blocks, which no statement waits for, displace an open file only if it has been idle for this long.
 const STALE: IdleMin = IdleMin { large: Duration::from_secs(60), small: Duration::from_secs(60) };
-/// Between attempts to bring a cache back within its bound.
+/// The minimum interval between attempts to bring the cache back within its limit.
 const TRIM_EVERY: Duration = Duration::from_secs(1);
 
-/// What bringing the cache back within its bound needs.
+/// The state that is needed to bring the cache back within its limit.
 #[derive(Debug, Default)]
 pub(super) struct Trim {
     open_files: OnceLock<Arc<OpenFiles>>,
@@ -31,7 +34,7 @@ pub(super) struct Trim {
 }
 
 impl Objects {
-    /// The bytes that the cache holds, and those that it may hold.
+    /// The size of the cache and its limit, in bytes.
     pub(crate) fn cache_size(&self) -> (u64, u64) {
         let (copies, bytes_max) = self.maps.cache_size();
         (copies + self.trim.blocks.get().map_or(0, |blocks| blocks.bytes()), bytes_max)
@@ -42,7 +45,7 @@ impl Objects {
         self.trim.open_files.get_or_init(|| files.clone());
     }
 
-    /// Whether [`Self::trim_cache`] is due: files that were in use have left the cache beyond its bound. Does not block.
+    /// Whether [`Self::trim_cache`] is due, because files that were in use have kept the cache above its limit. Does not block.
     pub fn is_trim_due(&self) -> bool {
         let mut begun_at = self.trim.begun_at.lock();
         let is_due = !self.maps.has_room(0) && begun_at.is_none_or(|at| at.elapsed() >= TRIM_EVERY);
@@ -52,7 +55,7 @@ impl Objects {
         is_due
     }
 
-    /// Removes copies until the cache is within its bound, or all that are left are in use.
+    /// Evicts copies until the cache is within its limit, or until all remaining copies are in use.
     pub fn trim_cache(&self) {
         self.make_room(0);
     }
@@ -69,11 +72,12 @@ impl Objects {
         self.shrink_blocks(bytes, if is_enough { 0 } else { shortage });
     }
 
-    /// Closes idle files until enough copies can leave. Returns those copies, and whether they are enough.
+    /// Closes idle files until enough copies can be evicted. Returns those copies, and whether they are enough.
     fn choose_evicted(&self, bytes: u64, shortage: u64, idle_min: IdleMin) -> (Vec<String>, bool) {
         let (mut chosen, mut is_enough) = self.maps.make_room(bytes, shortage);
         if let Some(files) = self.trim.open_files.get() {
-            // The clock's first round may only clear the marks of use. Its steps double, as each choice sorts all copies.
+            // The first round of the clock algorithm may only clear the reference bits, so two rounds are allowed. The steps
+            // double, because each choice sorts all copies.
             let (mut left, mut step) = (2 * files.count(), 1);
             while !is_enough && left > 0 {
                 step = step.min(left);
@@ -110,7 +114,7 @@ impl Objects {
         }
     }
 
-    /// Removes stale copies so that blocks of `bytes` in all fit, or take half of the cache.
+    /// Evicts stale copies so that blocks with a total size of `bytes` fit. Blocks can claim at most half of the cache this way.
     pub(crate) fn make_room_for_blocks(&self, bytes: u64) {
         let (bytes, mut last) =
             (bytes.min(self.maps.bytes_max() / 2), self.trim.made_room_for_blocks_at.lock());
@@ -120,7 +124,7 @@ impl Objects {
         }
     }
 
-    /// Downloads objects that are of use only together, if all of them fit. A scan displaces neither copies nor blocks.
+    /// Downloads objects that are useful only together, provided that all of them fit. A scan evicts neither copies nor blocks.
     pub(crate) fn promote(&self, objects: &[ObjectRef], access: Access) -> Result<()> {
         let missing =
             || objects.iter().filter(|it| !self.is_at_hand(&it.path)).map(|it| it.bytes).sum::<u64>();
@@ -140,13 +144,13 @@ impl Objects {
         Ok(())
     }
 
-    /// Maps the copy of an object in the cache folder, which is fetched if it is not there.
+    /// Maps the copy of an object in the cache directory, and downloads it first if necessary.
     pub(super) fn map_cached(&self, object: &ObjectRef, store: &RemoteStore) -> Result<Mapped> {
         let file = store.cache_path(&object.path);
         if crate::counters::OBJECT_LOOKUPS.count(self.maps.is_cached(&object.path)) {
             match self.map_checked(object, &file) {
                 Ok(mapped) => return Ok(mapped),
-                // Of an earlier life of this process, or harmed since: the store has the good one.
+                // The copy was left damaged by an earlier process, or has been damaged since. The store has an intact one.
                 Err(error) => {
                     crate::counters::count_damaged_copy();
                     tracing::warn!(
@@ -164,7 +168,7 @@ impl Objects {
         self.map_checked(object, &file)
     }
 
-    /// Fetches an object of a remote store into the cache, if there is room without dropping another one.
+    /// Fetches an object of a remote store into the cache, if it fits without evicting another copy.
     pub(crate) fn prefetch(&self, object: &ObjectRef) -> Result<()> {
         let Store::Remote(store) = &self.store else { return Ok(()) };
         let _flight = self.maps.enter(&object.path);

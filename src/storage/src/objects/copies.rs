@@ -1,5 +1,6 @@
-//! Objects of a cluster without a shared store: every node has them on a disk of its own. What is written here goes to the others before it
-//! counts as written; what is missing here comes from them, and is checked against its manifest's checksum.
+//! Replicates objects in a cluster without a shared store, where every node keeps them on its own disk. An object is sent to the
+//! other nodes before its write counts as complete. A missing object is fetched from them, and verified against the checksum in
+//! its manifest.
 
 use super::{ObjectRef, Objects, Store, damaged};
 use quiver_base::{Error, Result};
@@ -8,18 +9,18 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The other nodes that keep the same objects. Methods block.
+/// The other nodes that keep the same objects. All methods block.
 pub trait Copies: Send + Sync + fmt::Debug {
-    /// Hands an object to the others that is durable here; returns once a majority has it durable.
+    /// Sends an object that is durable on this node to the other nodes. Returns once it is durable on a majority.
     fn spread(&self, object: &ObjectRef, file: &Path) -> Result<()>;
     /// The objects among `objects`, all of which are on this node, that no majority has at the moment.
     fn lacking(&self, objects: &[ObjectRef]) -> Vec<ObjectRef>;
-    /// Writes an object's bytes, from whoever has it.
+    /// Fetches an object from any node that has it, and writes its bytes to `into`.
     fn fetch(&self, object: &ObjectRef, into: &mut (dyn Write + Send)) -> Result<()>;
 }
 
 impl Objects {
-    /// Other nodes keep the same objects from now on. Of no effect on a store that nodes share.
+    /// Enables replication to other nodes. This has no effect on a store that the nodes share.
     pub fn set_copies(&self, copies: Arc<dyn Copies>) {
         if self.copies.set(copies).is_err() {
             tracing::warn!(
@@ -29,7 +30,7 @@ impl Objects {
         }
     }
 
-    /// Whether each node has objects of its own.
+    /// Whether each node keeps its own copies of the objects.
     pub fn has_copies(&self) -> bool {
         self.copies.get().is_some() && self.is_local()
     }
@@ -41,8 +42,8 @@ impl Objects {
         }
     }
 
-    /// Returns once a majority has all of these objects, which were written here. Each was spread when it was written, but that may be hours ago, and
-    /// who took it may have lost its disk since.
+    /// Returns once a majority has all of these objects, which were written on this node. Each was replicated when it was
+    /// written, but that may have been hours ago, and a recipient may have lost its disk since.
     pub(crate) fn secure(&self, objects: &[ObjectRef]) -> Result<()> {
         match self.copies.get().filter(|_| self.is_local()) {
             Some(copies) => copies.lacking(objects).iter().try_for_each(|object| self.spread(object)),
@@ -50,7 +51,7 @@ impl Objects {
         }
     }
 
-    /// Whether another node would have to be asked for an object.
+    /// Whether an object would have to be fetched from another node.
     pub fn is_missing(&self, object: &ObjectRef) -> bool {
         match &self.store {
             Store::Local(store) if self.has_copies() => !store.file_path(&object.path).exists(),
@@ -58,7 +59,7 @@ impl Objects {
         }
     }
 
-    /// Whether an object is known to be on this node's disk. Asks no disk.
+    /// Whether an object is known to be on this node's disk. Does no I/O.
     pub fn is_known_here(&self, path: &str) -> bool {
         self.here.lock().contains(path)
     }
@@ -69,13 +70,13 @@ impl Objects {
         }
     }
 
-    /// Looks for an object on this node's disk, where it was known to be, and fetches it if it is gone.
+    /// Checks that an object which was known to be on this node's disk is still there, and fetches it if it is gone.
     pub fn look_again(&self, object: &ObjectRef) -> Result<()> {
         self.here.lock().remove(&object.path);
         self.have_here(object)
     }
 
-    /// Fetches an object that is missing here, unless it is known that it is not.
+    /// Fetches an object if this node lacks it. Does no I/O if the object is already known to be here.
     pub fn have_here(&self, object: &ObjectRef) -> Result<()> {
         if !self.is_known_here(&object.path) {
             self.fetch_missing(object)?;
@@ -84,7 +85,7 @@ impl Objects {
         Ok(())
     }
 
-    /// Fetches an object that is missing here. One that nobody has is an error that names it.
+    /// Fetches an object if this node lacks it. If no node has the object, the error names it.
     pub fn fetch_missing(&self, object: &ObjectRef) -> Result<()> {
         match self.copies.get().filter(|_| self.is_missing(object)) {
             Some(copies) => self.take_copy(object, |into| copies.fetch(object, into)),
@@ -92,7 +93,7 @@ impl Objects {
         }
     }
 
-    /// Keeps a copy of an object, durably, if what `write` writes is that object.
+    /// Stores the bytes that `write` produces as a durable copy of an object, provided that their size and checksum match.
     pub fn take_copy(
         &self,
         object: &ObjectRef,
@@ -115,7 +116,7 @@ impl Objects {
         Ok(())
     }
 
-    /// Where an object is on this node's disk; `None` if it is not.
+    /// The file of an object on this node's disk, or `None` if there is none.
     pub fn file_of(&self, path: &str) -> Result<Option<std::path::PathBuf>> {
         super::check_path(path)?;
         Ok(match &self.store {
@@ -125,7 +126,7 @@ impl Objects {
     }
 }
 
-/// A file that counts and sums what is written to it.
+/// A temporary file that tracks the size and the checksum of the bytes written to it.
 struct Copy<'a> {
     objects: &'a Objects,
     file: super::local::TempFile,

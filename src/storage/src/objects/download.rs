@@ -1,5 +1,5 @@
-//! Downloads an object of a remote store into the cache directory. Its parts are written to the file while they arrive, so a download
-//! holds a few megabytes of memory, whatever the size of a part.
+//! Downloads an object of a remote store into the cache directory. Its parts are written to the file while they arrive, so a
+//! download holds a few megabytes of memory, whatever the size of a part.
 
 use super::ObjectRef;
 use super::local::TempFile;
@@ -17,11 +17,11 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 impl RemoteStore {
-    /// Fetches an object into the cache directory and enters it in `maps`. The download goes on if the caller is cancelled.
+    /// Fetches an object into the cache directory and registers it in `maps`. The download continues if the caller is cancelled.
     pub(super) fn download(&self, object: &ObjectRef, maps: &Arc<MapTable>) -> Result<()> {
         let download = match self.downloads.take(&object.path).filter(|download| !download.has_ended()) {
             Some(download) => download,
-            // An abandoned download has ended since the caller looked.
+            // An abandoned download has finished since the caller checked the cache.
             None if maps.is_cached(&object.path) => return Ok(()),
             None => self.requests.start(self.fetch(object.clone(), maps.clone())?)?,
         };
@@ -50,7 +50,7 @@ fn caching_error(path: &str, cause: io::Error) -> Error {
     Error::io(format!("caching object \"{path}\""), cause)
 }
 
-/// Writes a part of an object to its place in the file. Attempts may overlap, because all of them write the same bytes.
+/// Downloads a part of an object to its offset in the file. Attempts may overlap, because all of them write the same bytes.
 async fn fetch_part(asked: Asked, part: Range<u64>, file: Arc<TempFile>) -> Result<()> {
     let (wanted, request) = (part.end - part.start, asked.clone());
     let attempt = move |store: Arc<dyn RemoteObjects>, at: StorePath| {
@@ -64,7 +64,7 @@ async fn fetch_part(asked: Asked, part: Range<u64>, file: Arc<TempFile>) -> Resu
     Ok(())
 }
 
-/// Makes one attempt, and returns the number of bytes that the store has sent. The inner error is that of the disk, which is not retried.
+/// Makes one attempt, and returns the number of bytes that the store sent. The inner error is a disk error, and is not retried.
 async fn copy_range(
     store: Arc<dyn RemoteObjects>,
     at: StorePath,

@@ -1,4 +1,4 @@
-//! Buckets with users' files, which are imported or exported. Their objects have no checksums of ours and are never cached.
+//! Accesses buckets that hold users' files for import and export. Their objects have no Quiver checksums and are never cached.
 
 use super::requests::{Asked, Patience, RemoteObjects, Requests, Running};
 use super::url::{self, Location};
@@ -35,7 +35,7 @@ quiver_base::opaque_debug!(ExternalBucket);
 pub struct ExternalObject {
     /// The key within the bucket.
     pub key: String,
-    /// The length.
+    /// The object's length in bytes.
     pub bytes: u64,
     tag: Option<String>,
 }
@@ -71,7 +71,7 @@ impl ExternalBucket {
         }
     }
 
-    /// Looks an object up; 58P01 if there is none.
+    /// Looks up an object. Fails with 58P01 if it does not exist.
     pub fn find(&self, key: &str) -> Result<ExternalObject> {
         let found = self.ask("reading", key, |store, at| async move {
             match store.head(&at).await {
@@ -101,7 +101,8 @@ impl ExternalBucket {
                     }
                 }
             })?;
-            // The library refuses a whole page for one such key. Shorter pages lead up to the key, and the listing then resumes after it.
+            // The library refuses a whole page for one such key. Shorter pages lead up to the key, and the listing then resumes
+            // after it.
             let keys = options.max_keys.unwrap_or(PAGE_KEYS);
             match page {
                 Err(_) if keys > 1 => options.max_keys = Some(keys / 2),
@@ -163,7 +164,7 @@ impl ExternalBucket {
         }
         let id = self.ask("writing", key, |store, at| async move { store.create_multipart(&at).await })?;
         self.upload_parts(key, id.clone(), (0..length.div_ceil(part_bytes)).map(part)).inspect_err(|_| {
-            // This request has a flag of its own, so that it is also sent for a cancelled statement.
+            // This request has its own cancellation flag, so that it is also sent for a cancelled statement.
             let aborted = super::until_cancelled(Some(Arc::default()), || {
                 self.ask("deleting", key, move |store, at| {
                     let id = id.clone();

@@ -1,5 +1,6 @@
-//! Objects that may not be deleted for a while, whatever the manifests say: a backup still reads them. Who deletes one meanwhile is done with it; it
-//! goes when nobody holds it. After a crash it is found as any other object that nothing names.
+//! Holds, which postpone the deletion of objects regardless of the manifests, because a backup still reads them. Deleting a held
+//! object succeeds immediately for the caller, and the object is removed when its last hold ends. After a crash, garbage
+//! collection finds it like any other unreferenced object.
 
 use super::Objects;
 use parking_lot::Mutex;
@@ -18,9 +19,9 @@ pub(super) struct Holds {
 #[derive(Debug, Default)]
 struct State {
     next: u64,
-    /// What each hold is of; `None`: of everything that is deleted while it lasts.
+    /// The paths that each hold covers. `None` covers every object that is deleted while the hold lasts.
     live: BTreeMap<u64, Option<HashSet<String>>>,
-    /// Objects that are to go, and the newest hold at the time when they were to.
+    /// The objects whose deletion is deferred, each with the id of the newest hold at the time of the deletion.
     deferred: HashMap<String, u64>,
     /// After a failed deletion, when the next attempt is due.
     retry_at: Option<Instant>,
@@ -34,7 +35,7 @@ impl State {
         })
     }
 
-    /// Deferred objects that nobody holds any more.
+    /// Removes and returns the deferred objects that are no longer held.
     fn take_free(&mut self) -> Vec<String> {
         let deferred = std::mem::take(&mut self.deferred);
         let (held, free) = deferred.into_iter().partition(|(path, at)| self.is_held(path, *at));
@@ -44,7 +45,7 @@ impl State {
 }
 
 impl Holds {
-    /// Whether an object that is to be deleted has to stay for now.
+    /// Defers the deletion of an object if it is held, and returns whether it did.
     pub(super) fn defer(&self, path: &str) -> bool {
         let mut state = self.state.lock();
         let at = state.next;
@@ -56,7 +57,7 @@ impl Holds {
     }
 }
 
-/// Keeps objects from being deleted until it is dropped. Dropping it deletes what was to go meanwhile, and blocks for that.
+/// Keeps objects from being deleted until the hold is dropped. Dropping it performs the deferred deletions, which blocks.
 #[derive(Debug)]
 pub struct Hold {
     objects: Arc<Objects>,
@@ -64,7 +65,7 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// From now on it is of these objects only.
+    /// Restricts the hold to these objects.
     pub fn narrow(&self, paths: impl IntoIterator<Item = String>) {
         self.objects.holds.state.lock().live.insert(self.id, Some(paths.into_iter().collect()));
         self.objects.delete_free();
@@ -79,7 +80,7 @@ impl Drop for Hold {
 }
 
 impl Objects {
-    /// Keeps every object that is there now, until the hold is narrowed or dropped.
+    /// Holds every object that exists now, until the hold is narrowed or dropped.
     pub fn hold(self: &Arc<Self>) -> Hold {
         let mut state = self.holds.state.lock();
         state.next += 1;
@@ -93,7 +94,7 @@ impl Objects {
         self.holds.state.lock().retry_at.take_if(|at| *at <= Instant::now()).is_some()
     }
 
-    /// Deletes the objects that were to go and are no longer held. Blocks.
+    /// Performs the deferred deletions of objects that are no longer held. Blocks.
     pub fn delete_free(&self) {
         let free = {
             let mut state = self.holds.state.lock();
@@ -138,7 +139,7 @@ mod tests {
         objects.delete("d").unwrap();
         objects.delete("c").unwrap();
         assert_eq!(left(), "ac");
-        // One that begins later keeps nothing of that.
+        // A hold that begins later does not cover objects that were already deleted.
         let third = objects.hold();
         drop(first);
         assert_eq!(left(), "");

@@ -5,10 +5,10 @@
 use super::{ObjectRef, Objects, Store, check_mapped};
 use quiver_base::{Error, Result, SqlState};
 
-/// What a check has found.
+/// The result of checking a copy.
 #[derive(Clone, Debug)]
 pub(crate) enum CopyState {
-    /// The copy is right, or this node has none.
+    /// The copy is intact, or this node has none.
     Intact,
     /// The copy was damaged, and has been fetched again.
     Replaced,

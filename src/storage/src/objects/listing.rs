@@ -1,5 +1,5 @@
-//! Listings of objects and directories. A remote store is listed page by page, and each page has its own deadline and retries, so a listing may be
-//! of any length.
+//! Listings of objects and directories. A remote store is listed page by page, and each page has its own deadline and retries, so
+//! a listing may be of any length.
 
 use super::remote::RemoteStore;
 use super::{ObjectInfo, Objects, Store};
@@ -9,7 +9,7 @@ use object_store::path::Path as StorePath;
 use quiver_base::{Result, SqlState};
 
 impl Objects {
-    /// Objects whose path begins with `prefix` as a folder, by path; all of them for "".
+    /// Lists the objects under the directory `prefix`, sorted by path. An empty prefix lists all objects.
     pub fn list(&self, prefix: &str) -> Result<Vec<ObjectInfo>> {
         self.list_after(prefix, None)
     }

@@ -1,5 +1,5 @@
-//! Objects in a local folder, made durable as a power cut demands: file synced, renamed, folder synced. All changes go
-//! through [`LocalFs`], so that a test can lose what was not synced.
+//! Stores objects in a local directory. To survive a power cut, a file is synced, then renamed, and then its directory is synced.
+//! All changes go through [`LocalFs`], so that a test can simulate the loss of unsynced data.
 
 use super::{ObjectInfo, missing};
 use bytes::Bytes;
@@ -15,35 +15,36 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Folder of the store where objects are written before they get their name.
+/// The directory of the store in which objects are written before they get their final name.
 const TEMP_DIR: &str = ".tmp";
 
-/// Temporary files older than this belong to no living process, unless it has them open: a clock can be wrong.
+/// Temporary files older than this are taken to be abandoned. Those that a process still has open are kept, because a clock can
+/// be wrong.
 const TEMP_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// How often a file is given its name while other processes remove the folders above it.
+/// How often naming a file is attempted if other processes keep removing its parent directories.
 const NAMING_ATTEMPTS: usize = 3;
 
-/// What changes files. Reads go to the files themselves.
+/// The operations that change the file system. Reads bypass this trait.
 pub trait LocalFs: Send + Sync + fmt::Debug {
-    /// Makes one folder; it must not exist.
+    /// Creates one directory, which must not exist yet.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// Makes a file to write and read; it must not exist.
+    /// Creates a file for writing and reading. It must not exist yet.
     fn create(&self, path: &Path) -> io::Result<File>;
-    /// Adds bytes at the end.
+    /// Appends bytes to a file.
     fn write(&self, file: &mut File, bytes: &[u8]) -> io::Result<()>;
     /// Makes a file's content durable.
     fn sync_file(&self, path: &Path, file: &File) -> io::Result<()>;
-    /// Gives a file another name.
+    /// Renames a file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Gives a file a second name, which must not be in use.
+    /// Creates a hard link to a file. The new name must not be in use.
     fn link(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Makes a folder's entries durable: what has been made in it, renamed into it and removed from it.
+    /// Makes a directory's entries durable, including all creations, renames and removals in it.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 }
 
-/// The file system.
+/// The real file system.
 #[derive(Debug)]
 pub struct RealFs;
 
@@ -70,7 +71,8 @@ impl LocalFs for RealFs {
 
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         match fs::hard_link(from, to) {
-            // A file system that knows no links is a memory card, not one that several servers write to.
+            // A file system without hard links, such as that of a memory card, is not shared by several servers, so it is safe to
+            // check and then rename.
             Err(e) if matches!(e.kind(), io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied) => {
                 if to.exists() {
                     Err(io::ErrorKind::AlreadyExists.into())
@@ -91,7 +93,7 @@ impl LocalFs for RealFs {
     }
 }
 
-/// A file without an object's name yet; removed when dropped, unless it was renamed.
+/// A file that does not have its object's name yet. It is removed when dropped, unless it has been renamed.
 #[derive(Debug)]
 pub(super) struct TempFile {
     fs: Arc<dyn LocalFs>,
@@ -115,7 +117,7 @@ impl TempFile {
 impl Drop for TempFile {
     fn drop(&mut self) {
         if self.path.exists() {
-            // Left behind, it is swept a day later.
+            // If this fails, a sweep removes the file once it is a day old.
             let _ = self.fs.remove(&self.path);
         }
     }
@@ -125,8 +127,8 @@ impl Drop for TempFile {
 pub(super) struct LocalStore {
     root: PathBuf,
     fs: Arc<dyn LocalFs>,
-    /// Folders under the root that are known to be there after a power cut. Held while a folder is made or removed and
-    /// while a file is renamed into one.
+    /// The directories under the root that are known to survive a power cut. The lock is held while a directory is created or
+    /// removed, and while a file is renamed into one.
     durable_dirs: Mutex<HashSet<PathBuf>>,
     is_read_only: bool,
 }
@@ -136,7 +138,7 @@ impl LocalStore {
         let store =
             LocalStore { root: root.to_owned(), fs, durable_dirs: Mutex::default(), is_read_only: false };
         match store.make_dir(root).and_then(|()| store.make_dir(&store.temp_dir())) {
-            // Who wants to write is told then.
+            // A read-only file system can still be read. Any later write reports the error.
             Err(e) if e.kind() == io::ErrorKind::ReadOnlyFilesystem && root.is_dir() => {}
             made => made.map_err(|e| Error::io(format!("opening {}", root.display()), e))?,
         }
@@ -175,19 +177,20 @@ impl LocalStore {
         TempFile::create(self.fs.clone(), &self.temp_dir())
     }
 
-    /// Makes a folder and those above it, as needed, and what holds each durable. A folder that is there already may be
-    /// one whose maker stopped before the sync, so under the root it counts only once this process has synced it.
+    /// Creates a directory and its missing ancestors, and syncs the parent of each. An existing directory may have been created
+    /// by a process that stopped before the sync, so under the root it counts as durable only once this process has synced its
+    /// parent.
     fn make_dir(&self, dir: &Path) -> io::Result<()> {
         make_dirs(&*self.fs, &self.root, dir, &mut self.durable_dirs.lock())
     }
 
-    /// Gives a finished file its name: the order of syncs is what makes it durable.
+    /// Gives a finished file its final name. The order of the syncs makes the object durable.
     pub(super) fn publish(&self, path: &str, temp: &Path, file: &File) -> Result<()> {
         let named = self.name(path, temp, file, |target| self.fs.rename(temp, target));
         named.map_err(|e| Error::io(format!("writing object \"{path}\""), e))
     }
 
-    /// Writes an object unless there is one. Whether it did.
+    /// Writes an object unless it already exists. Returns whether it was written.
     pub(super) fn put_new(&self, path: &str, bytes: &[u8]) -> Result<bool> {
         let mut temp = self.create_temp()?;
         let named = temp.write(bytes).and_then(|()| {
@@ -214,7 +217,7 @@ impl LocalStore {
             let mut durable = self.durable_dirs.lock();
             for attempt in 1.. {
                 match make_dirs(&*self.fs, &self.root, dir, &mut durable).and_then(|()| give(&target)) {
-                    // Another process has removed the folder, or one above it, when it was empty.
+                    // Another process has removed the directory, or one of its ancestors, while it was empty.
                     Err(e)
                         if e.kind() == io::ErrorKind::NotFound
                             && !dir.exists()
@@ -261,7 +264,7 @@ impl LocalStore {
         }
         let mut durable = self.durable_dirs.lock();
         for dir in file.ancestors().skip(1).take_while(|dir| *dir != self.root) {
-            // Refused while something is in it.
+            // Removal fails if the directory is not empty.
             if fs::remove_dir(dir).is_err() {
                 break;
             }
@@ -301,7 +304,7 @@ fn make_dirs(fs: &dyn LocalFs, root: &Path, dir: &Path, durable: &mut HashSet<Pa
     make_dirs(fs, root, parent, durable)?;
     match fs.create_dir(dir) {
         Ok(()) => fs.sync_dir(parent)?,
-        // The root's own parent need not be readable by us once the root is there.
+        // If the root already exists, its parent is not synced, because this process may not be allowed to read it.
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
             if dir != root {
                 fs.sync_dir(parent)?;
@@ -321,7 +324,7 @@ fn read_failed(path: &str, error: io::Error) -> Error {
     }
 }
 
-/// Files under a folder, except those in folders that begin with a dot. A folder that is not there is empty.
+/// Lists the files under a directory, skipping all names that begin with a dot. A missing directory counts as empty.
 pub(super) fn list_files(dir: &Path, prefix: &str, found: &mut Vec<ObjectInfo>) -> io::Result<()> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
@@ -345,18 +348,20 @@ pub(super) fn list_files(dir: &Path, prefix: &str, found: &mut Vec<ObjectInfo>) 
     Ok(())
 }
 
-/// Locks a temporary file as long as it is open: other nodes may use the same folder. A file system without locks has the age alone to go by.
+/// Locks a temporary file for as long as it is open, because other nodes may sweep the same directory. On a file system without
+/// locks, only the file's age protects it.
 pub(super) fn mark_in_use(file: &File) {
     let _ = file.try_lock_shared();
 }
 
-/// Whether a file is named as a [`TempFile`] or a scratch file is. A backup destination may have a `.tmp` directory of somebody else's.
+/// Whether a name is that of a [`TempFile`] or a scratch file. A backup destination may have a `.tmp` directory that belongs to
+/// another program.
 fn is_temp_name(name: &str) -> bool {
     name.starts_with(".tmp") && name.len() == 10
         || name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Removes what earlier processes left. Failures only leave it longer.
+/// Removes the temporary files that earlier processes left. Errors are ignored, because they only delay the removal.
 pub(super) fn sweep(dir: &Path) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let age = entry.metadata().and_then(|meta| meta.modified()).ok().and_then(|at| at.elapsed().ok());

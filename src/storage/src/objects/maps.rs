@@ -1,4 +1,5 @@
-//! Which objects are mapped, which are in the cache folder, and which may leave it. Knows names and sizes; touches no file.
+//! Tracks which objects are mapped, which are in the cache directory, and which may be evicted. It records only paths and sizes,
+//! and does no file I/O.
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
@@ -9,25 +10,25 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
-/// A mapped object. While it lives, the cache keeps the file.
+/// A mapped object. The cache keeps the file for as long as this value lives.
 pub struct ObjectMap {
     path: String,
     mapped: Mapped,
 }
 
 impl ObjectMap {
-    /// Bytes that keep it alive.
+    /// The object's content as `Bytes`, which keep this map alive.
     pub fn bytes(self: &Arc<Self>) -> Bytes {
         Bytes::from_owner(Owner(self.clone()))
     }
 
-    /// Whether all of what was read of it until now was there.
+    /// Whether every read of the mapping so far has succeeded.
     pub(crate) fn is_whole(&self) -> bool {
         self.mapped.is_whole()
     }
 
-    /// XX001 if something else has made the file shorter, or the disk could not read it: then what was made of it until now is wrong. To be asked after
-    /// reading and before anybody gets what came of it.
+    /// Fails with XX001 if another program has truncated the file or the disk could not read it. Anything computed from the
+    /// mapping so far is then wrong. Call this after reading, before any result of the read is handed on.
     pub(crate) fn intact(&self) -> Result<()> {
         if self.is_whole() {
             return Ok(());
@@ -36,7 +37,7 @@ impl ObjectMap {
         Err(Error::corrupt(format!("object \"{}\": {what}", self.path)))
     }
 
-    /// The bytes, to hand on. Keep the `ObjectMap` as long as these are used.
+    /// A handle to the mapped bytes. Keep the `ObjectMap` for as long as the handle is used.
     pub fn mapped(&self) -> Mapped {
         self.mapped.clone()
     }
@@ -67,9 +68,9 @@ impl fmt::Debug for ObjectMap {
 #[derive(Debug, Default)]
 struct Entry {
     map: Weak<ObjectMap>,
-    /// Checked against its checksum by this process.
+    /// Whether this process has verified the object against its checksum.
     verified: bool,
-    /// In the cache folder, with this many bytes.
+    /// The size of the object's copy, if the cache directory has one.
     cached_bytes: Option<u64>,
     used: u64,
 }
@@ -99,7 +100,7 @@ impl MapTable {
         }
     }
 
-    /// The bytes that the cache holds, and those that it may hold.
+    /// The size of the cached copies and the cache's limit, in bytes.
     pub(super) fn cache_size(&self) -> (u64, u64) {
         (self.state.lock().cached_bytes, self.cached_bytes_max)
     }
@@ -113,7 +114,8 @@ impl MapTable {
         Flight { table: self, path: path.to_owned() }
     }
 
-    /// The object's mapping, if somebody holds one. A damaged one is left to who holds it; the file may have been mended since, and is checked anew.
+    /// The object's mapping, if one is in use. A damaged mapping is left to its current holders and is not returned. The file may
+    /// have been repaired since, so it will be verified again.
     pub(super) fn live(&self, path: &str) -> Option<Arc<ObjectMap>> {
         let mut state = self.state.lock();
         let clock = state.tick();
@@ -157,7 +159,7 @@ impl MapTable {
         state.cached_bytes = state.cached_bytes - before + bytes;
     }
 
-    /// Whether so many bytes more would stay within the cache's bound.
+    /// Whether `bytes` more would stay within the cache's limit.
     pub(super) fn has_room(&self, bytes: u64) -> bool {
         self.state.lock().cached_bytes.saturating_add(bytes) <= self.cached_bytes_max
     }
@@ -176,8 +178,8 @@ impl MapTable {
         state.cached_bytes -= bytes;
     }
 
-    /// Chooses what must leave the cache so that `bytes` more fit and the disk has as much room again as it is `short` of: what was used longest ago and
-    /// is neither mapped nor about to be. Also returns whether that is enough.
+    /// Chooses the copies to evict so that `bytes` more fit and the disk regains `short` bytes. It takes the least recently used
+    /// copies that are neither mapped nor about to be. Also returns whether they are enough.
     pub(super) fn make_room(&self, bytes: u64, short: u64) -> (Vec<String>, bool) {
         let state = self.state.lock();
         let over = (state.cached_bytes.saturating_add(bytes)).saturating_sub(self.cached_bytes_max);
@@ -217,7 +219,7 @@ impl State {
     }
 }
 
-/// The right to fetch one object, until dropped.
+/// The exclusive right to fetch or verify one object. Dropping it releases the right.
 pub(super) struct Flight<'a> {
     table: &'a MapTable,
     path: String,

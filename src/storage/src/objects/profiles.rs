@@ -10,7 +10,8 @@ use std::path::PathBuf;
 /// Keys of a profile that obtain credentials in ways which only AWS's own libraries implement.
 const UNSUPPORTED_KEYS: [&str; 4] = ["role_arn", "credential_process", "sso_session", "sso_start_url"];
 
-/// The settings of the profile that `AWS_PROFILE` names. As in the AWS CLI, keys in the environment take precedence over the profile's.
+/// The settings of the profile that `AWS_PROFILE` names. As in the AWS CLI, keys in the environment take precedence over the
+/// profile's.
 pub(super) fn of_aws_profile() -> Result<Vec<(AmazonS3ConfigKey, String)>, String> {
     let Some(name) = variable("AWS_PROFILE") else { return Ok(Vec::new()) };
     let read = |path_variable: &str, default: &str| {

@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The memory of a block's entry, beside its content.
+/// The memory overhead of a block's entry, in addition to its content.
 const ENTRY_BYTES: usize = 320;
-/// Blocks are not written to disk while so many bytes wait for it.
+/// At most this many bytes wait to be written to disk. Further blocks are not written.
 const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 /// How often a reader that waits for another one checks for cancellation.
 const CANCEL_CHECK: Duration = Duration::from_millis(50);
@@ -54,7 +54,7 @@ pub(crate) enum Lookup<'a> {
     Claimed(Claim<'a>),
 }
 
-/// The duty to fetch a block. If it is dropped unfulfilled, a waiting reader takes it over.
+/// The obligation to fetch a block. If the claim is dropped unfulfilled, a waiting reader takes it over.
 pub(crate) struct Claim<'a> {
     cache: &'a RangeCache,
     id: BlockId,
@@ -84,12 +84,12 @@ impl RangeCache {
         cache
     }
 
-    /// The bytes that the cache holds in memory, and those that it may hold.
+    /// The size of the blocks in memory and their limit, in bytes.
     pub(crate) fn size(&self) -> (u64, u64) {
         (self.state.lock().blocks.bytes(), self.bytes_max)
     }
 
-    /// The bytes of an object that are in memory or on disk. Those of overlapping blocks count once.
+    /// How many bytes of an object are in memory or on disk. Bytes in overlapping blocks count once.
     pub(crate) fn cached_bytes(&self, object: u64) -> u64 {
         let mut blocks = self.state.lock().blocks.blocks_of(object);
         blocks.extend(self.disk.iter().flat_map(|disk| disk.blocks_of(object)));
@@ -102,7 +102,7 @@ impl RangeCache {
         bytes
     }
 
-    /// A number that no other object has.
+    /// Allocates a unique number that identifies an object in the cache.
     pub(crate) fn number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }

@@ -1,5 +1,5 @@
-//! Parts of objects, read side by side: for who wants little of an object that is too large to be fetched. Knows bytes and bounds;
-//! whoever asks checks what he gets.
+//! Reads ranges of an object concurrently, for callers that need only a small part of an object that is too large to download.
+//! The bytes are not verified here, so the caller must check them.
 
 use super::remote::RemoteStore;
 use super::{ObjectRef, Objects, Store, check_path};
@@ -10,31 +10,31 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Between two wanted parts so many bytes are read too, for that takes less than another request.
+/// Two ranges that are at most this far apart are coalesced, because reading the gap costs less than another request.
 const GAP_BYTES: u64 = 16 * 1024;
 
-/// What was asked of a remote store.
+/// Counts the reads from a remote store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoteReads {
-    /// Requests that were answered.
+    /// The number of requests that were answered.
     pub requests: u64,
-    /// Bytes that came.
+    /// The number of bytes received.
     pub bytes: u64,
 }
 
 impl Objects {
-    /// Whether an object can be read without a request: it is a file here, or in the cache.
+    /// Whether an object can be read without a request, because the store is local or the cache has a copy.
     pub fn is_at_hand(&self, path: &str) -> bool {
         self.is_local() || self.maps.is_cached(path)
     }
 
-    /// Compares a file that was just written here with its checksums, so that no search has to.
+    /// Verifies a newly written object of a local store against its checksum, so that no search has to.
     pub(crate) fn check_written(&self, object: &ObjectRef) -> Result<()> {
         if self.is_local() { self.map(object).map(drop) } else { Ok(()) }
     }
 
-    /// Parts of one object, unchecked, in the order in which they were asked for: from the cache if the object is there, else with
-    /// all requests on their way at once, as far as bounds allow. One that fails fails all.
+    /// Reads ranges of one object without verifying them, and returns them in the given order. A cached copy is used if there is
+    /// one. Otherwise all requests run concurrently, within the limits on requests in flight. If one fails, the whole read fails.
     pub fn read_parts(&self, path: &str, parts: &[Range<u64>]) -> Result<(Vec<Bytes>, RemoteReads)> {
         check_path(path)?;
         let none = RemoteReads::default();
@@ -66,7 +66,7 @@ impl Objects {
     }
 }
 
-/// Ranges that lie near each other as one, each with the places of its members.
+/// Coalesces ranges that lie near each other. Each result comes with the indexes of its members in `parts`.
 fn join(parts: &[Range<u64>], gap: u64) -> Vec<(Range<u64>, Vec<usize>)> {
     let mut order: Vec<usize> = (0..parts.len()).filter(|at| !parts[*at].is_empty()).collect();
     order.sort_unstable_by_key(|at| parts[*at].start);

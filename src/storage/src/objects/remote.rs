@@ -1,4 +1,4 @@
-//! Objects behind a network: where they are in the store, reads in parts, and the folder they are cached in.
+//! Accesses a remote object store: maps paths to keys, reads objects in parts, deletes them, and manages their cached files.
 
 use super::ObjectsOptions;
 use super::abandoned::Abandoned;
@@ -19,22 +19,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 const TEMP_DIR: &str = ".tmp";
-/// Parts of one object on their way at once.
+/// The number of parts of one object that are read concurrently.
 pub(super) const PARTS_IN_FLIGHT: usize = 4;
-/// Parts of objects on their way at once for searches, and their bytes.
+/// The limits on the concurrent range reads of all searches, by number and by size.
 const RANGES_IN_FLIGHT: usize = 128;
 const KILOBYTES_IN_FLIGHT: usize = 64 * 1024;
-/// Downloads into the cache that go on without a statement that waits. Together they are no larger than the cache.
+/// The number of downloads that may continue after their statement was cancelled. Together they are no larger than the cache.
 const ABANDONED_DOWNLOADS: usize = 4;
-/// Reads of ranges that go on without a statement that waits, and their bytes. The answers stay in memory until they are taken over or displaced.
+/// The limits on range reads that continue after their statement was cancelled, by number and by size. The results stay in memory
+/// until another statement takes them over or they are evicted.
 const ABANDONED_READS: usize = 64;
 const ABANDONED_READ_BYTES: u64 = 128 << 20;
 /// The largest read that is hedged. A longer one may be slow because of its size.
 const HEDGED_BYTES_MAX: u64 = 4 << 20;
-/// Objects that S3 deletes with one request.
+/// The maximum number of objects that S3 deletes in one request.
 const DELETES_AT_ONCE: usize = 1_000;
 
-/// An object's path and ranges of it.
+/// An object's path, and byte ranges within the object.
 type Ranges = (String, Vec<Range<u64>>);
 
 pub(super) struct RemoteStore {
@@ -72,7 +73,8 @@ impl RemoteStore {
         Ok(RemoteStore { store, prefix, options, gate, downloads, reads, requests, notes, hides_refusals })
     }
 
-    /// From now on errors may reach clients, and not only the operator who has started the server.
+    /// Hides the details of denied requests from now on, because errors may now reach clients and not only the operator who
+    /// started the server.
     pub(super) fn hide_refusals(&self) {
         self.hides_refusals.store(true, Ordering::Relaxed);
     }
@@ -84,7 +86,8 @@ impl RemoteStore {
         self.reads.clear();
     }
 
-    /// Whether objects exist under a prefix that contains a query. The query is sent to the store only if some key there has one already.
+    /// Whether objects exist under a prefix that contains a query. The query is sent to the store only if some key there has one
+    /// already.
     pub(super) fn has_objects_under_query(&self) -> Result<bool> {
         let before_secret = self.prefix.split_inclusive('?').next().unwrap_or_default();
         Ok(self.has_key_beginning_with(StorePath::from(before_secret).to_string())? && self.has_objects()?)
@@ -98,7 +101,7 @@ impl RemoteStore {
         TempFile::create(Arc::new(RealFs), &self.temp_dir())
     }
 
-    /// A request that somebody waits for who could do without, or try again himself.
+    /// Prepares a request with the short retry period of reads, whose caller can do without the result or try again.
     pub(super) fn asking(&self, doing: &'static str, path: &str) -> Asked {
         Asked {
             store: self.store.clone(),
@@ -111,7 +114,7 @@ impl RemoteStore {
         }
     }
 
-    /// A request that the work of minutes or hours depends on.
+    /// Prepares a write request. It is retried for longer, because minutes or hours of work may depend on it.
     pub(super) fn writing(&self, path: &str) -> Asked {
         let patience = Patience { time: self.options.write_patience, ..self.reading_patience() };
         Asked { patience, ..self.asking("writing", path) }
@@ -164,12 +167,12 @@ impl RemoteStore {
             .wait(part_of(self.asking("reading", path).with_timeouts(self.timeouts(shared_bytes)), range))
     }
 
-    /// How many times the usual deadline so many bytes may take.
+    /// The factor by which the usual deadline is multiplied for a transfer of `bytes`.
     pub(super) fn timeouts(&self, bytes: u64) -> u32 {
         bytes.div_ceil(self.part_bytes()).clamp(1, u64::from(u16::MAX)) as u32
     }
 
-    /// Parts of an object, side by side, as far as there is room for them beside others.
+    /// Reads ranges of an object concurrently, within the limits that all range reads share.
     pub(super) fn get_ranges(&self, path: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         let parts = ranges.iter().flat_map(|range| self.parts(range.clone()));
         let requests = parts.map(|part| {
@@ -222,25 +225,26 @@ impl RemoteStore {
         Ok(())
     }
 
-    /// Where an object is in the store, which has its own way to write some characters, and no empty folder names.
+    /// The key of an object in the store. The store escapes some characters, and allows no empty directory names.
     pub(super) fn store_path(&self, path: &str) -> StorePath {
         StorePath::from(format!("{}/{path}", self.prefix))
     }
 
-    /// The object that is at a place of the store: the inverse of [`RemoteStore::store_path`]. `None` if none of ours can be there.
+    /// The path of the object with a given key, which is the inverse of [`RemoteStore::store_path`]. Returns `None` if the key
+    /// cannot belong to one of this store's objects.
     pub(super) fn own_path(&self, at: &StorePath) -> Option<String> {
         let inside: StorePath = at.prefix_match(&StorePath::from(self.prefix.as_str()))?.collect();
         let path = StorePath::from_url_path(inside.as_ref()).ok()?.to_string();
         (!path.is_empty() && self.store_path(&path) == *at).then_some(path)
     }
 
-    // The cache folder.
+    // The cache directory.
 
     pub(super) fn cache_path(&self, path: &str) -> PathBuf {
         self.options.cache_dir.join(path)
     }
 
-    /// Moves a finished file into the cache. False if that failed; the object is then fetched when it is wanted.
+    /// Moves a finished file into the cache. Returns false if that failed, in which case the object is downloaded when needed.
     pub(super) fn adopt(&self, path: &str, temp: &Path) -> bool {
         let moved = move_file(temp, &self.cache_path(path));
         if let Err(error) = &moved {
@@ -255,11 +259,11 @@ impl RemoteStore {
 
     pub(super) fn remove_cached(&self, path: &str) {
         drop(self.downloads.take(&path.to_owned()));
-        // Not there is as good; a file that cannot be removed is found again at the next start.
+        // The file may be gone already. A file that cannot be removed is found again at the next start.
         let _ = fs::remove_file(self.cache_path(path));
     }
 
-    /// What an earlier process left in the cache folder, oldest first.
+    /// The files that an earlier process left in the cache directory, oldest first.
     pub(super) fn cached_files(&self) -> Result<Vec<(String, u64)>> {
         let dir = &self.options.cache_dir;
         let mut found = Vec::new();
@@ -278,18 +282,18 @@ pub(super) fn move_file(from: &Path, to: &Path) -> std::io::Result<()> {
     to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::rename(from, to))
 }
 
-/// Cuts a range into parts of so many bytes.
+/// Splits a range into parts of `step` bytes.
 pub(super) fn in_steps(range: Range<u64>, step: u64) -> Vec<Range<u64>> {
     let starts = (range.start..range.end).step_by(step as usize);
     starts.map(|at| at..range.end.min(at + step)).collect()
 }
 
-/// Makes a request for so many bytes, and hedges it if they are few.
+/// Runs a request for `bytes` bytes, and hedges it if it is small.
 pub(super) async fn hedged_if_small<F: Future>(bytes: u64, first: F, second: F) -> F::Output {
     if bytes <= HEDGED_BYTES_MAX { hedged(first, second).await } else { first.await }
 }
 
-/// Reads a part of an object, all of it.
+/// Reads one part of an object. A short response is an error.
 async fn part_of(asked: Asked, range: Range<u64>) -> Result<Bytes> {
     let (wanted, short) = (range.end - range.start, asked.clone());
     let bytes = asked
@@ -307,7 +311,7 @@ async fn part_of(asked: Asked, range: Range<u64>) -> Result<Bytes> {
     Ok(bytes)
 }
 
-/// Keeps reads of parts within bounds, those of all searches together.
+/// Limits the range reads in flight, across all searches.
 struct Gate {
     requests: Semaphore,
     kilobytes: Semaphore,
@@ -318,7 +322,7 @@ impl Gate {
         Gate { requests: Semaphore::new(RANGES_IN_FLIGHT), kilobytes: Semaphore::new(KILOBYTES_IN_FLIGHT) }
     }
 
-    /// Waits for room for a request. One that is larger than all the room takes all of it.
+    /// Waits until a request fits within the limits. A request that exceeds the whole byte limit takes all of it.
     async fn enter(&self, bytes: u64) -> Result<(SemaphorePermit<'_>, SemaphorePermit<'_>)> {
         let closed = |_| Error::internal("the object store is closed");
         let kilobytes = bytes.div_ceil(1024).min(KILOBYTES_IN_FLIGHT as u64) as u32;

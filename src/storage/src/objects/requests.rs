@@ -1,5 +1,6 @@
-//! Requests to a remote store: each with a deadline, tried again with growing pauses while there is hope and somebody waits for the answer.
-//! They run on a small runtime of their own, so that a blocked worker of another one cannot stop them.
+//! Runs requests to a remote store. Each attempt has a deadline, and transient failures are retried with exponential backoff
+//! while the caller still waits. Requests run on a small runtime of their own, so that a blocked worker of another runtime cannot
+//! stop them.
 
 use super::answers::{explain, for_clients};
 use futures::future::{Either, select};
@@ -20,29 +21,29 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-/// The first pause, about; each is twice as long as the one before.
+/// The approximate length of the first pause. Each further pause is twice as long, up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Whoever looks at the log is told of a request that has failed for so long.
+/// A warning is logged once a request has been failing for this long.
 const QUIET: Duration = Duration::from_secs(2);
-/// How often a waiting thread looks whether it is to go on waiting.
+/// How often a waiting thread checks for cancellation.
 const LOOK: Duration = Duration::from_millis(50);
 /// A small read that has not ended after this time is sent a second time.
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
 /// Limits the hedged requests of the process, so that they add little load to a store that is slow as a whole.
 static HEDGES: Semaphore = Semaphore::const_new(8);
 
-/// A remote store whose large objects are sent part by part, so that a part can be sent again, and that is listed page by page.
+/// A remote store that supports multipart uploads, so that a single part can be retried, and paginated listings.
 pub trait RemoteObjects: ObjectStore + MultipartStore + PaginatedListStore {}
 
 impl<T: ObjectStore + MultipartStore + PaginatedListStore> RemoteObjects for T {}
 
-/// How long a request is tried again.
+/// How long a request is retried. It is given up only when both limits have been reached.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
-    /// So often, however long it takes: a server that never answers takes all the time for one try.
+    /// The minimum number of attempts, however long they take. With an unresponsive server, one attempt can use up all of `time`.
     pub(super) tries_min: u32,
-    /// For so long after the first try.
+    /// How long retries continue after the start of the first attempt.
     pub(super) time: Duration,
 }
 
@@ -50,7 +51,8 @@ thread_local! {
     static CANCEL: RefCell<Option<Arc<AtomicBool>>> = const { RefCell::new(None) };
 }
 
-/// Does work whose requests, made by this thread, end soon after `cancel` is set, with 57014: a server in trouble is asked again for minutes.
+/// Runs `work` so that the requests of this thread fail with 57014 soon after `cancel` is set. Without cancellation, requests to
+/// a failing server are retried for minutes.
 pub fn until_cancelled<T>(cancel: Option<Arc<AtomicBool>>, work: impl FnOnce() -> T) -> T {
     struct Restore(Option<Arc<AtomicBool>>);
     impl Drop for Restore {
@@ -62,12 +64,13 @@ pub fn until_cancelled<T>(cancel: Option<Arc<AtomicBool>>, work: impl FnOnce() -
     work()
 }
 
-/// Whether nobody wants what this thread waits for any more.
+/// Whether the job or the statement that this thread works for has been cancelled.
 pub fn is_cancelled() -> bool {
     cancel().is_some_and(|cancel| cancel.load(Ordering::Acquire))
 }
 
-/// What ends the requests of this thread, to hand on to helpers: a job's, or that of the statement that it works for.
+/// The cancellation flag of this thread's requests, which can be passed to helper threads. It belongs to the current job, or else
+/// to the current statement.
 pub(super) fn cancel() -> Option<Arc<AtomicBool>> {
     CANCEL.with_borrow(Clone::clone).or_else(quiver_base::interrupt_flag)
 }
@@ -90,9 +93,10 @@ impl<T> Drop for Running<T> {
     }
 }
 
-/// The runtime and who may end what runs there.
+/// The runtime on which requests run, and the flag that shuts them down.
 pub(super) struct Requests {
-    /// Taken out when dropped: a runtime must not be dropped by a worker of another one in the usual way.
+    /// `Drop` takes the runtime out and shuts it down in the background, because a worker of another runtime must not drop it in
+    /// the usual way.
     runtime: Option<Runtime>,
     closed: AtomicBool,
 }
@@ -116,12 +120,12 @@ impl Requests {
         Ok(Requests { runtime: Some(runtime), closed: AtomicBool::new(false) })
     }
 
-    /// Ends those that are waited for; later ones fail at once.
+    /// Makes all requests that callers are waiting for fail. Later requests fail immediately.
     pub(super) fn close(&self) {
         self.closed.store(true, Ordering::Release);
     }
 
-    /// Why nobody waits any more.
+    /// The error to return if the store has been closed or the caller has been cancelled.
     fn stopped(&self, cancel: Option<&Arc<AtomicBool>>) -> Option<Error> {
         if self.closed.load(Ordering::Acquire) {
             return Some(Error::new(SqlState::ADMIN_SHUTDOWN, "the object store is closed"));
@@ -130,7 +134,7 @@ impl Requests {
         is_cancelled.then(|| Error::new(SqlState::QUERY_CANCELED, "background job was cancelled"))
     }
 
-    /// Blocks until the answer is there, or nobody wants it any more.
+    /// Runs a request, and blocks until it finishes, the caller is cancelled, or the store is closed.
     pub(super) fn wait<T: Send + 'static>(
         &self,
         request: impl Future<Output = Result<T>> + Send + 'static,
@@ -170,7 +174,7 @@ impl Requests {
         }
     }
 
-    /// Lets something run that nobody waits for.
+    /// Runs a task in the background, without waiting for its result.
     pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Result<()> {
         drop(self.runtime()?.spawn(work));
         Ok(())
@@ -181,16 +185,16 @@ impl Requests {
     }
 }
 
-/// What is asked of which object, and how.
+/// The target of a request, with its deadline and retry policy.
 #[derive(Clone)]
 pub(super) struct Asked {
     pub(super) store: Arc<dyn RemoteObjects>,
     pub(super) at: StorePath,
-    /// For errors, as "reading".
+    /// The operation as error messages name it, such as "reading".
     pub(super) doing: &'static str,
-    /// For errors, as whoever asks knows the object.
+    /// The object's path as the caller knows it, for error messages.
     pub(super) path: String,
-    /// Deadline of one try.
+    /// The deadline of one attempt.
     pub(super) timeout: Duration,
     pub(super) patience: Patience,
     /// Whether a refusal is reported without its details, because any client may get the error.
@@ -198,12 +202,12 @@ pub(super) struct Asked {
 }
 
 impl Asked {
-    /// With a deadline that is so many times as far away.
+    /// Multiplies the deadline by `count`.
     pub(super) fn with_timeouts(self, count: u32) -> Asked {
         Asked { timeout: self.timeout * count, ..self }
     }
 
-    /// Tries the request until it is done, hopeless, or time is up.
+    /// Runs the request with retries, until it succeeds, fails permanently, or runs out of time.
     pub(super) async fn answer<T, F>(
         self,
         request: impl Fn(Arc<dyn RemoteObjects>, StorePath) -> F + Send,
@@ -244,7 +248,7 @@ impl Asked {
     }
 }
 
-/// Returns the first answer. The second request is sent only if the first one is slow.
+/// Runs a hedged request and returns the first response. The second request is sent only if the first is slow.
 pub(super) async fn hedged<F: Future>(first: F, second: F) -> F::Output {
     let second = async {
         tokio::time::sleep(HEDGE_AFTER).await;
@@ -256,7 +260,7 @@ pub(super) async fn hedged<F: Future>(first: F, second: F) -> F::Output {
     }
 }
 
-/// How long to wait before each further try.
+/// The backoff between the attempts of a request.
 struct Pauses {
     patience: Patience,
     began: Instant,
@@ -270,7 +274,8 @@ impl Pauses {
         Pauses { patience, began: Instant::now(), tries: 0, next: PAUSE_MIN, told: false }
     }
 
-    /// Between half of the time and all of it, by chance: many who failed at once do not come back at once. `None`: enough.
+    /// The next pause, or `None` if the request should be given up. The pause is a random 50 to 100 % of its nominal length, so
+    /// that requests which failed together are not retried together.
     fn next(&mut self) -> Option<Duration> {
         self.tries += 1;
         if self.tries >= self.patience.tries_min && self.began.elapsed() >= self.patience.time {
@@ -281,7 +286,7 @@ impl Pauses {
         Some(pause)
     }
 
-    /// Once a request.
+    /// Whether to log a warning now. Returns true at most once for a request.
     fn is_worth_telling(&mut self) -> bool {
         !self.told && self.began.elapsed() >= QUIET && {
             self.told = true;

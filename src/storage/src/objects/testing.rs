@@ -1,5 +1,5 @@
-//! Stores that fail on purpose: a file layer that forgets, at a simulated power cut, everything that was not synced, and a
-//! remote store whose requests fail or hang when told to.
+//! Fault injection for tests: a file layer that loses all unsynced data at a simulated power cut, and a remote store whose
+//! requests fail or hang on demand.
 
 use super::{LocalFs, RealFs};
 use async_trait::async_trait;
@@ -25,23 +25,23 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Entry {
     Dir,
-    /// A file, by the number it got when it was made; renames keep it.
+    /// A file, identified by the number that it got when it was created. A rename keeps the number.
     File(u64),
 }
 
 #[derive(Debug, Default)]
 struct State {
     files_made: u64,
-    /// What the folder shows.
+    /// The entries that are currently visible.
     current: BTreeMap<PathBuf, Entry>,
-    /// What survives: the entries of each folder as of its last sync …
+    /// The entries of each directory as of its last sync. These survive a power cut.
     durable_entries: HashMap<PathBuf, BTreeMap<OsString, Entry>>,
-    /// … and the content of each file as of its last sync.
+    /// The content of each file as of its last sync. This survives a power cut.
     durable_content: HashMap<u64, Vec<u8>>,
     fail: Option<io::ErrorKind>,
 }
 
-/// Works in a folder that exists and is durable; see [`LossyFs::power_cut`].
+/// A file layer that can lose unsynced data. Its root must exist and counts as durable. See [`LossyFs::power_cut`].
 #[derive(Debug)]
 pub struct LossyFs {
     root: PathBuf,
@@ -54,13 +54,13 @@ impl LossyFs {
         LossyFs { root: root.to_owned(), state: Mutex::default() }
     }
 
-    /// Makes every change fail from now on, or work again.
+    /// Makes every change fail with `kind` from now on. `None` makes changes succeed again.
     pub fn fail(&self, kind: Option<io::ErrorKind>) {
         self.state.lock().fail = kind;
     }
 
-    /// Puts the folder into the state that a disk would show after a power cut now: folders without what was not synced
-    /// in them, files without content that was not synced.
+    /// Puts the directory into the state that a disk would show after a power cut now. Unsynced directory entries and unsynced
+    /// file content are lost.
     pub fn power_cut(&self) -> io::Result<()> {
         let mut state = self.state.lock();
         for entry in fs::read_dir(&self.root)? {
@@ -174,20 +174,20 @@ impl LocalFs for LossyFs {
     }
 }
 
-/// What the next requests of a [`FaultyStore`] do instead of their work.
+/// A fault that can be injected into the next requests of a [`FaultyStore`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Fail as a server in trouble does.
+    /// Fails with a transient server error.
     Fail,
-    /// Fail for want of a permission.
+    /// Fails with a permission error.
     Deny,
-    /// Fail as a bucket that does not exist does.
+    /// Fails as if the bucket did not exist.
     NoBucket,
-    /// Never answer.
+    /// Never responds.
     Hang,
-    /// Do the work and lose the answer.
+    /// Performs the request, but loses the response.
     LoseAnswer,
-    /// Do the work: before others that do not.
+    /// Performs the request normally. This lets some requests through before other faults apply.
     Pass,
 }
 
@@ -195,7 +195,7 @@ pub enum Fault {
 #[derive(Debug, Default)]
 pub struct FaultyStore {
     store: InMemory,
-    /// Parts of uploads that have not ended, by their ids.
+    /// The parts of unfinished uploads, by upload id.
     uploads: Mutex<HashMap<MultipartId, BTreeMap<usize, Bytes>>>,
     faults: Mutex<Vec<Fault>>,
     requests: Mutex<u64>,
@@ -203,7 +203,7 @@ pub struct FaultyStore {
     is_paused: Mutex<bool>,
 }
 
-/// Reads of a [`FaultyStore`].
+/// Counts the reads of a [`FaultyStore`].
 #[derive(Debug, Default)]
 struct Reads {
     in_flight: u64,
@@ -214,37 +214,37 @@ impl FaultyStore {
     /// The most objects on one page of a listing.
     pub const PAGE: usize = 7;
 
-    /// Holds back the answers to all requests, or lets them go.
+    /// Pauses or resumes all requests.
     pub fn pause(&self, is_paused: bool) {
         *self.is_paused.lock() = is_paused;
     }
 
-    /// Makes the next `count` requests fail.
+    /// Applies a fault to the next `count` requests, ahead of any faults that were injected earlier.
     pub fn inject(&self, fault: Fault, count: usize) {
         self.faults.lock().extend(std::iter::repeat_n(fault, count));
     }
 
-    /// Takes back what was injected and not used.
+    /// Discards the injected faults that have not been used.
     pub fn clear(&self) {
         self.faults.lock().clear();
     }
 
-    /// Requests so far.
+    /// The number of requests so far.
     pub fn requests(&self) -> u64 {
         *self.requests.lock()
     }
 
-    /// How often a read began when no other was on its way: what depends on one another is that many reads deep.
+    /// The number of sequential round trips, counted as the reads that began while no other read was in flight.
     pub fn rounds(&self) -> u64 {
         self.reads.lock().rounds
     }
 
-    /// Uploads that have begun and neither been joined nor given up.
+    /// The number of multipart uploads that have been neither completed nor aborted.
     pub fn uploads(&self) -> usize {
         self.uploads.lock().len()
     }
 
-    /// Changes the bytes of an object from a place on.
+    /// Corrupts the bytes of an object from the offset `from` to its end.
     pub async fn damage(&self, path: &str, from: usize) -> object_store::Result<()> {
         let path = StorePath::from(path);
         let mut bytes = self.store.get(&path).await?.bytes().await?.to_vec();
@@ -252,7 +252,7 @@ impl FaultyStore {
         self.store.put(&path, PutPayload::from(bytes)).await.map(drop)
     }
 
-    /// Whether the answer is to be lost.
+    /// Counts a request and applies the next fault. Returns whether the response is to be lost.
     async fn request(&self, path: &StorePath) -> object_store::Result<bool> {
         *self.requests.lock() += 1;
         while *self.is_paused.lock() {
@@ -389,7 +389,7 @@ impl ObjectStore for FaultyStore {
             reads.rounds += u64::from(reads.in_flight == 0);
             reads.in_flight += 1;
         }
-        // So that those which were asked for together are on their way together.
+        // Yield, so that reads which were issued together are in flight together.
         tokio::task::yield_now().await;
         let requested = self.request(location).await;
         let read = match requested {

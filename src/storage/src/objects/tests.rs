@@ -1,4 +1,4 @@
-//! Objects: in a folder, in a remote store, over S3.
+//! Tests of objects in a local directory, in a remote store, and over S3.
 
 #![allow(clippy::unwrap_used)] // tests
 

@@ -1,8 +1,8 @@
 //! Copies objects from one store to another, for backups, the archive and restores.
 //!
-//! Objects are cut into parts. A pool of threads takes the parts of all objects from one queue, so that one large object fills the network as well as
-//! many small ones do. Parts go from source to target through memory, within [`BYTES_IN_FLIGHT`]. An object becomes visible in the target only after
-//! its checksum has been compared.
+//! Objects are cut into parts. A pool of threads takes the parts of all objects from one queue, so that one large object fills
+//! the network as well as many small ones do. Parts go from source to target through memory, within [`BYTES_IN_FLIGHT`]. An
+//! object becomes visible in the target only after its checksum has been compared.
 
 use super::local::TempFile;
 use super::remote::{RemoteStore, in_steps};
@@ -19,24 +19,26 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Bytes that a copy between local directories moves at once. They fit into a CPU's cache, which searches need, too.
+/// The size of one step of a copy between local directories. It is small so that it fits in the CPU cache, which searches need
+/// too.
 const STEP_BYTES: u64 = 256 << 10;
 /// The usual size of a part: above the 5 MiB that S3 requires, and a multiple of a huge page.
 const PART_BYTES: u64 = 6 << 20;
-/// Bytes of all parts that one transfer has in memory.
+/// The limit on the total size of the parts that one transfer holds in memory.
 const BYTES_IN_FLIGHT: u64 = 64 << 20;
-/// Requests that one transfer makes concurrently.
+/// The number of requests that one transfer makes concurrently.
 const REQUESTS_IN_FLIGHT: usize = 48;
 
-/// Is told of the bytes of each part that has been copied, and may end the transfer with an error.
+/// A callback that receives the size of each copied part. It can end the transfer by returning an error.
 pub type TransferProgress<'a> = &'a (dyn Fn(u64) -> Result<()> + Sync);
 
-/// Is told why an object could not be copied. The transfer goes on without the object unless it returns an error.
+/// A callback that receives the reason why an object could not be copied. Unless it returns an error, the transfer continues
+/// without that object.
 pub type TransferFailure<'a> = &'a (dyn Fn(&ObjectRef, Error) -> Result<()> + Sync);
 
 impl Objects {
-    /// Copies objects to another store, where they are durable on return. An object that differs from its checksum fails with XX001 and leaves nothing
-    /// in the target. The threads that copy have the caller's priority.
+    /// Copies objects to another store, where they are durable on return. An object that differs from its checksum fails with
+    /// XX001 and leaves nothing in the target. The threads that copy have the caller's priority.
     pub fn copy_to(
         &self,
         objects: &[ObjectRef],
@@ -60,7 +62,8 @@ impl Objects {
         Transfer::new(&|object| self.source(object), target, objects, progress, failure).run()
     }
 
-    /// As [`Objects::put`] for a path that always gets the same content. A remote store gets the parts concurrently, and no local copy is made.
+    /// As [`Objects::put`] for a path that always gets the same content. A remote store gets the parts concurrently, and no local
+    /// copy is made.
     pub fn send(self: &Arc<Self>, path: &str, bytes: Bytes) -> Result<ObjectRef> {
         if self.is_local() {
             return self.put(path, &bytes);
@@ -74,7 +77,7 @@ impl Objects {
         Ok(object)
     }
 
-    /// Those of the objects that this store does not have with the right length.
+    /// Returns the objects that this store lacks, or has with the wrong length.
     pub fn absent_among(&self, objects: &[ObjectRef]) -> Result<Vec<ObjectRef>> {
         let (queue, absent) = (Mutex::new(objects.iter()), Mutex::new(Vec::new()));
         let threads = if self.is_local() { 1 } else { objects.len() };
@@ -158,7 +161,7 @@ fn intact_copy(path: &Path, object: &ObjectRef) -> Option<File> {
 fn in_parallel(threads: usize, work: impl Fn() -> Result<()> + Sync) -> Result<()> {
     let cancel = cancel();
     std::thread::scope(|scope| {
-        // If the system has no more threads, fewer do the work.
+        // If the system cannot start more threads, fewer threads do the work.
         let help = |_| {
             std::thread::Builder::new().spawn_scoped(scope, || until_cancelled(cancel.clone(), &work)).ok()
         };
@@ -173,14 +176,14 @@ fn in_parallel(threads: usize, work: impl Fn() -> Result<()> + Sync) -> Result<(
     })
 }
 
-/// Where the parts of an object come from.
+/// The source of an object's parts.
 enum Source<'a> {
     File(File),
     Memory(Bytes),
     Remote(&'a RemoteStore),
 }
 
-/// Where the parts of an object go.
+/// The destination of an object's parts.
 enum Sink<'a> {
     File(&'a super::LocalStore, TempFile),
     /// The object has one part, which is sent with one request.
@@ -194,7 +197,7 @@ type Ends<'a> = Arc<(Source<'a>, Sink<'a>)>;
 struct Copying<'a> {
     object: &'a ObjectRef,
     parts: Vec<Range<u64>>,
-    /// The first thread that needs the two ends opens them.
+    /// The source and the sink. The first thread that needs them opens them.
     ends: Mutex<Option<Result<Ends<'a>>>>,
     done: Mutex<Vec<CopiedPart>>,
 }
@@ -270,7 +273,7 @@ impl<'a> Transfer<'a> {
         })
     }
 
-    /// An empty object has one empty part.
+    /// Splits an object into parts. An empty object has one empty part.
     fn parts(&self, object: &ObjectRef) -> Vec<Range<u64>> {
         let usual = match &self.target.store {
             Store::Local(_) => PART_BYTES,
@@ -374,7 +377,8 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    /// An append-only bucket refuses to overwrite an object. That is no failure if an earlier try, whose answer was lost, has stored the object.
+    /// An append-only bucket refuses to overwrite an object. That is not a failure if an earlier attempt stored the object and
+    /// only its response was lost.
     fn unless_stored(&self, object: &ObjectRef, written: Result<()>) -> Result<()> {
         let is_stored = || self.target.size(&object.path).is_ok_and(|bytes| bytes == object.bytes);
         match written {

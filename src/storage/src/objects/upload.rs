@@ -1,5 +1,6 @@
-//! Sending objects. Large ones go in parts, each tried again by itself. A server keeps the parts of an upload that was cut off, and bills
-//! them, until it is told to forget them: so what was begun is noted in a file, and ended when this or a later process finds the note.
+//! Uploads objects to a remote store. Large objects are sent in parts, and each part is retried separately. A store keeps the
+//! parts of an interrupted upload, and bills for them, until the upload is aborted. Each multipart upload is therefore recorded
+//! in a *note* file, so that this process or a later one can abort it.
 
 use super::remote::{RemoteStore, in_steps};
 use super::requests::Asked;
@@ -18,16 +19,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Folder, in that of the cache, of notes: a file for each upload, with the object's path and the upload's id in a line each.
+/// The subdirectory of the cache that holds the notes. Each upload has a file with two lines: the object's path and the upload
+/// id.
 const NOTES_DIR: &str = ".uploads";
-/// Parts of one object on their way at once, of the usual size.
+/// The number of parts of one object that are sent concurrently, if they have the usual size.
 const PARTS_IN_FLIGHT: usize = 4;
-/// S3 and Google's store join no more parts than that.
+/// The maximum number of parts in one upload on S3 and Google Cloud Storage.
 pub(super) const PARTS_MAX: u64 = 10_000;
-/// How many times the usual deadline a server gets to join the parts.
+/// The factor by which the usual deadline is multiplied for the request that completes an upload.
 const JOIN_TIMEOUTS: u32 = 10;
 
-/// Notes of uploads that have begun and not ended.
+/// The notes of multipart uploads that have been neither completed nor aborted.
 #[derive(Debug)]
 pub(super) struct Notes {
     dir: PathBuf,
@@ -48,7 +50,8 @@ impl Notes {
         Ok(Arc::new(Notes { dir, active: Mutex::default() }))
     }
 
-    /// An upload whose note cannot be written goes on: should it be cut off, the bucket's own rule removes it.
+    /// Writes the note of a new upload. The upload continues even if that fails. If it is then interrupted, only a lifecycle rule
+    /// of the bucket removes its parts.
     fn begin(&self, path: &str, id: String) -> Upload {
         let note = self.dir.join(uuid::Uuid::new_v4().simple().to_string());
         self.active.lock().insert(note.clone());
@@ -63,16 +66,16 @@ impl Notes {
         Upload { id, note }
     }
 
-    /// Nobody works on it any more; nothing is left of it if it `ended`.
+    /// Marks an upload as inactive. Its note is removed if `ended` says that the upload was completed or aborted.
     fn end(&self, note: &Path, ended: bool) {
         if ended {
-            // Found again, it is of an upload that the server does not know.
+            // A leftover note is harmless, because the store no longer knows its upload.
             let _ = fs::remove_file(note);
         }
         self.active.lock().remove(note);
     }
 
-    /// Object, id and note of uploads that nobody works on. A note that was not written to its end is of no use.
+    /// The object path, the upload id and the note of each inactive upload. Incomplete notes are useless, and are removed.
     fn left(&self) -> Vec<(String, String, PathBuf)> {
         let mut left = Vec::new();
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
@@ -90,7 +93,7 @@ impl Notes {
     }
 }
 
-/// An upload in parts. It is aborted if it is dropped before it is complete.
+/// A multipart upload. It is aborted if it is dropped before it is complete.
 pub(super) struct Multipart<'a> {
     store: &'a RemoteStore,
     path: String,
@@ -128,7 +131,7 @@ impl Multipart<'_> {
         })
     }
 
-    /// Joins the parts to an object of so many bytes.
+    /// Completes the upload, which joins the parts into an object of `bytes` bytes.
     pub(super) fn complete(&self, parts: Vec<PartId>, bytes: u64) -> Result<()> {
         let (asked, id) =
             (self.store.writing(&self.path).with_timeouts(JOIN_TIMEOUTS), self.upload.id.clone());
@@ -137,7 +140,7 @@ impl Multipart<'_> {
             async move { store.complete_multipart(&at, &id, parts).await.map(drop) }
         });
         match joined {
-            // The server had done it, and the answer was lost. No other upload has this path.
+            // An earlier attempt completed the upload, and its response was lost. No other upload has this path.
             Err(error)
                 if error.state() == SqlState::UNDEFINED_FILE
                     && self.store.size(&self.path).ok() == Some(bytes) => {}
@@ -149,10 +152,10 @@ impl Multipart<'_> {
 }
 
 impl RemoteStore {
-    /// Sends a file's content.
+    /// Uploads the content of a file as an object.
     pub(super) fn upload(&self, object: &ObjectRef, file: &File) -> Result<()> {
         let (path, bytes, mut crc) = (object.path.as_str(), object.bytes, 0);
-        // The parts are read in order, and the last one is sent only if the disk has returned what was written.
+        // The parts are read in order, and the last one is sent only if the checksum of the whole file is right.
         let mut read = |part: &Range<u64>| -> Result<Bytes> {
             let mut buffer = vec![0; (part.end - part.start) as usize];
             file.read_exact_at(&mut buffer, part.start)
@@ -170,10 +173,10 @@ impl RemoteStore {
         }
         let upload = self.begin_multipart(path)?;
         let mut sent = Vec::with_capacity(parts.len());
-        // Those of a very large object are larger, and fewer of them are in memory at once.
+        // A very large object has larger parts, so fewer of them are held in memory at a time.
         let at_once = PARTS_IN_FLIGHT / self.timeouts(part_bytes) as usize;
         for batch in parts.chunks(at_once.max(1)) {
-            // They share the way to the server.
+            // The parts of a batch share the network bandwidth.
             let shared_bytes = part_bytes * batch.len() as u64;
             let mut requests = Vec::with_capacity(batch.len());
             for (number, part) in (sent.len()..).zip(batch) {
@@ -199,7 +202,8 @@ impl RemoteStore {
         Ok(Multipart { store: self, path: path.to_owned(), upload, is_complete: AtomicBool::new(false) })
     }
 
-    /// Writes a small object unless there is one: of several who try at once, one is told `true`. 0A000 if the server cannot do that.
+    /// Writes a small object unless it already exists. Among concurrent callers, only one gets `true`. Fails with 0A000 if the
+    /// store does not support conditional writes.
     pub(super) fn put_new(&self, path: &str, content: Bytes) -> Result<bool> {
         let asked = Asked { patience: self.reading_patience(), ..self.writing(path) };
         self.ask(asked.with_timeouts(self.timeouts(content.len() as u64)), move |store, at| {
@@ -217,8 +221,8 @@ impl RemoteStore {
         })
     }
 
-    /// Tells the server to forget what is left of uploads that were cut off, while others go on. What fails is tried again the next time that
-    /// an upload fails or the store is opened.
+    /// Aborts interrupted uploads in the background, and leaves active uploads alone. An abort that fails is retried the next
+    /// time that an upload fails or the store is opened.
     pub(super) fn end_left_uploads(&self) {
         let left = self.notes.left();
         if left.is_empty() {

@@ -1,4 +1,4 @@
-//! From the URL in the configuration to a store.
+//! Parses the URL of an object store and builds the client for it.
 
 use super::profiles::{of_aws_profile, of_azure_connection_string};
 use super::{RemoteObjects, has_credentials, redact_url};
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Retries inside one request; whole requests are tried again by their caller.
+/// The retries that the client library makes within one request. The caller retries whole requests on top of that.
 const REQUEST_RETRIES: usize = 2;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -105,7 +105,7 @@ fn azure(
     ))
 }
 
-/// Settings of the client that the environment does not make, under names that begin with the cloud's.
+/// The client settings to apply unless the environment sets them. The names of those variables begin with `cloud`.
 fn client(cloud: &str, endpoint: Option<String>) -> Vec<(ClientConfigKey, &'static str)> {
     let is_free = |name: &str| std::env::var_os(format!("{cloud}_{name}")).is_none();
     let mut settings = Vec::new();
@@ -113,7 +113,7 @@ fn client(cloud: &str, endpoint: Option<String>) -> Vec<(ClientConfigKey, &'stat
     if is_free("TIMEOUT") {
         settings.push((ClientConfigKey::Timeout, "1day"));
     }
-    // Plain HTTP is for test servers: whoever names such an endpoint has decided.
+    // Plain HTTP is meant for test servers. An operator who configures an `http://` endpoint has chosen to allow it.
     if is_free("ALLOW_HTTP") && endpoint.is_some_and(|endpoint| endpoint.starts_with("http://")) {
         settings.push((ClientConfigKey::AllowHttp, "true"));
     }

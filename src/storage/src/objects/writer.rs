@@ -1,4 +1,4 @@
-//! An object on its way: a temporary file, its length and its checksums.
+//! Writes a new object to a temporary file, and tracks its length and its checksums.
 
 use super::blocks::{BLOCK_BYTES, remote_block_bytes};
 use super::local::TempFile;
@@ -10,10 +10,10 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-/// What is written at once, from a multiple of it on: Linux keeps such a piece in one huge page, if the file system can (ext4 from 6.16 on, XFS), and
-/// maps it so. A walk through a graph touches hundreds of pages.
+/// Files are written in aligned pieces of this size. Linux keeps such a piece in one huge page and maps it as one, if the file
+/// system supports that (XFS, and ext4 since Linux 6.16). This helps graph traversals, which touch hundreds of pages.
 pub(super) const PIECE_BYTES: usize = 2 << 20;
-/// The disk gets a local object in steps of this size while it is being written, so that the final fsync has little to wait for.
+/// Writeback of a local object starts after every step of this size, so that the final fsync has little to wait for.
 const WRITEBACK_BYTES: u64 = 8 << 20;
 
 thread_local! {
@@ -28,19 +28,19 @@ pub(crate) fn listing_written<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
     (result, WRITTEN.take().unwrap_or_default())
 }
 
-/// Notes that an object may exist from here on.
+/// Records that an object may exist from now on.
 pub(super) fn note_written(path: &str) {
     WRITTEN.with_borrow_mut(|written| written.iter_mut().for_each(|paths| paths.push(path.to_owned())));
 }
 
-/// Writes one object. Dropped before [`ObjectWriter::finish`], it leaves nothing.
+/// Writes one object. If the writer is dropped before [`ObjectWriter::finish`], it leaves nothing behind.
 #[derive(Debug)]
 pub struct ObjectWriter {
     objects: Arc<Objects>,
     written: ObjectRef,
     temp: TempFile,
     buffer: Vec<u8>,
-    /// Checksums of whole blocks, then of the one that is being filled.
+    /// The checksums of the completed blocks. The next two fields describe the block that is being filled.
     blocks: Vec<u32>,
     block_crc32c: u32,
     block_bytes: usize,
@@ -70,7 +70,7 @@ impl ObjectWriter {
         self.written.bytes
     }
 
-    /// Adds bytes; a failure names the object.
+    /// Appends bytes. An error names the object.
     pub fn append(&mut self, bytes: &[u8]) -> Result<()> {
         self.write_all(bytes).map_err(|e| self.failed(e))
     }
@@ -80,7 +80,7 @@ impl ObjectWriter {
         Ok(self.finish_with_blocks()?.0)
     }
 
-    /// [`ObjectWriter::finish`], with what [`Objects::map_blocks`] checks blocks against.
+    /// Like [`ObjectWriter::finish`], but also returns the block checksums that [`Objects::map_blocks`] needs.
     pub fn finish_with_blocks(mut self) -> Result<(ObjectRef, Vec<u32>)> {
         self.flush().map_err(|e| self.failed(e))?;
         self.end_block();
@@ -88,13 +88,14 @@ impl ObjectWriter {
         Ok((self.written.clone(), std::mem::take(&mut self.blocks)))
     }
 
-    /// [`ObjectWriter::finish_with_blocks`] with smaller blocks in a remote store, unless the object is small enough to be fetched whole.
+    /// [`ObjectWriter::finish_with_blocks`] with smaller blocks in a remote store, unless the object is small enough to be
+    /// fetched whole.
     pub(crate) fn finish_for_range_reads(mut self) -> Result<(ObjectRef, Vec<u32>)> {
         let bytes = self.written.bytes;
         if !self.is_read_by_range() {
             return self.finish_with_blocks();
         }
-        // The size of the blocks depends on that of the object, so it is read back.
+        // The block size depends on the final size of the object, so the object is read back to compute the checksums.
         let (mut piece, mut checksums) = (Vec::new(), Vec::new());
         for start in (0..bytes).step_by(BLOCK_BYTES) {
             self.read_back(start..bytes.min(start + BLOCK_BYTES as u64), &mut piece)?;
@@ -144,7 +145,7 @@ impl ObjectWriter {
     }
 }
 
-/// Only a hint. The fsync reports any failure.
+/// Asks the kernel to start writing the file to disk. This is only a hint, and the final fsync reports any failure.
 fn start_writeback(file: &std::fs::File) {
     #[cfg(target_os = "linux")]
     // SAFETY: the descriptor is open, and the call touches no memory.

@@ -1,4 +1,4 @@
-//! Objects in a folder survive a power cut once they were put, and every sync on the way there is needed.
+//! Tests that objects in a directory survive a power cut once they have been put, and that every sync is needed for that.
 
 use crate::objects::testing::LossyFs;
 use crate::objects::*;
@@ -51,7 +51,7 @@ fn objects_are_put_read_listed_and_deleted() {
     assert_eq!(paths(""), ["shards/1/2/small"]);
 }
 
-/// The folder may be one that several machines see, under any name.
+/// The directory may be shared by several machines, under different names.
 #[test]
 fn of_many_who_make_an_object_one_succeeds() {
     let dir = tempfile::tempdir().unwrap();
@@ -147,13 +147,13 @@ fn what_was_put_survives_a_power_cut() {
     let objects = Objects::local(dir.path(), fs.clone()).unwrap();
     put.iter().for_each(|object| objects.verify(object).unwrap());
     assert_eq!(objects.list("").unwrap().len(), 4);
-    // Folders that the process before made are not taken on trust.
+    // Directories that an earlier process created are not assumed to be durable.
     put.push(objects.put("a/b/g", b"g").unwrap());
     fs.power_cut().unwrap();
     put.iter().for_each(|object| objects.verify(object).unwrap());
 }
 
-/// Leaves out one of the syncs.
+/// A file layer that skips one of the syncs.
 #[derive(Debug)]
 struct Skipping {
     fs: LossyFs,
@@ -196,7 +196,7 @@ impl LocalFs for Skipping {
 
 #[test]
 fn every_sync_is_needed() {
-    // The first is of the folder of temporary files, whose loss costs nothing.
+    // The first sync is for the directory of temporary files, whose loss is harmless.
     let survives = |skipped: usize| {
         let dir = tempfile::tempdir().unwrap();
         let fs = Arc::new(Skipping { fs: LossyFs::new(dir.path()), syncs: AtomicUsize::new(0), skipped });
@@ -213,7 +213,7 @@ fn every_sync_is_needed() {
     }
 }
 
-/// Many put at once into folders that none of them has seen.
+/// Many threads put objects concurrently into directories that do not exist yet.
 #[test]
 fn puts_at_once_are_all_durable() {
     let dir = tempfile::tempdir().unwrap();
@@ -252,7 +252,7 @@ fn temporary_files_in_use_outlive_a_wrong_clock() {
         let file = File::options().write(true).open(file.unwrap().path()).unwrap();
         file.set_modified(long_ago).unwrap();
     }
-    // Another node begins to use the folder.
+    // Another node begins to use the directory.
     open();
     assert!(!left_over.exists());
     writer.finish().unwrap();

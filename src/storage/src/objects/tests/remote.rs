@@ -1,4 +1,4 @@
-//! Objects behind a network that fails, and the folder they are cached in.
+//! Tests of a remote store with network failures, and of its cache directory.
 
 use crate::objects::testing::{Fault, FaultyStore};
 use crate::objects::*;
@@ -32,7 +32,7 @@ impl Remote {
         Objects::remote(self.store.clone(), prefix, options).unwrap()
     }
 
-    /// Uploads that have begun and of whose end nobody knows.
+    /// The number of uploads that have begun and are not known to have ended.
     fn notes(&self) -> usize {
         fs::read_dir(self.dir.path().join(".uploads")).unwrap().count()
     }
@@ -41,7 +41,7 @@ impl Remote {
         self.dir.path().join(&object.path)
     }
 
-    /// Puts objects of 150 bytes, then begins anew with an empty cache.
+    /// Puts objects of 150 bytes, then reopens the store with an empty cache.
     fn with_objects(&self, count: u8, cache_bytes_max: u64) -> (Vec<ObjectRef>, Arc<Objects>) {
         let objects = self.open(u64::MAX);
         let put = (0..count).map(|at| objects.put(&format!("o/{at}"), &[at; 150]).unwrap()).collect();
@@ -125,7 +125,7 @@ fn failures_that_stay_are_reported_in_bounded_time() {
     assert!(objects.list("").unwrap().is_empty());
 }
 
-/// A store writes some characters in its own way; what is listed is what was put, and nothing of others.
+/// A store escapes some characters. A listing must return the paths that were put, and no foreign objects.
 #[test]
 fn listings_give_back_the_paths_that_were_put() {
     let remote = Remote::new();
@@ -162,7 +162,7 @@ fn of_many_who_make_an_object_one_succeeds() {
     assert_eq!(made.iter().filter(|made| **made).count(), 1);
     let first = made.iter().position(|made| *made).unwrap();
     assert_eq!(objects.get("MARK").unwrap(), [first as u8][..]);
-    // The one whose answer was lost is told that there is one: he looks whether it is his.
+    // A writer whose response was lost is told that the object exists. It has to read the object to see whether it is its own.
     remote.store.inject(Fault::LoseAnswer, 1);
     assert!(!objects.put_new("OTHER", b"x").unwrap());
     assert_eq!(objects.get("OTHER").unwrap(), b"x"[..]);
@@ -172,7 +172,7 @@ fn of_many_who_make_an_object_one_succeeds() {
 fn uploads_that_were_cut_off_are_ended() {
     let remote = Remote::new();
     let objects = remote.open(u64::MAX);
-    // What was injected last comes first: it begins, and no part arrives.
+    // The fault that was injected last applies first, so the upload begins but no part arrives.
     remote.store.inject(Fault::Fail, 100);
     remote.store.inject(Fault::Pass, 1);
     objects.put("a/b", &[7; 350]).unwrap_err();
@@ -205,7 +205,7 @@ fn a_write_outlasts_a_server_that_is_busy_for_a_while() {
     objects.verify(&object).unwrap();
     remote.store.inject(Fault::Fail, 1);
     assert_eq!(objects.get("a/b").unwrap_err().state(), SqlState::IO_ERROR, "a reader is told soon");
-    // A process that stops does not wait for better times.
+    // A process that is shutting down does not wait for the store to recover.
     remote.store.inject(Fault::Fail, 1_000);
     let writing = std::thread::spawn({
         let objects = objects.clone();
@@ -220,7 +220,7 @@ fn a_write_outlasts_a_server_that_is_busy_for_a_while() {
 fn parts_of_a_very_large_object_are_larger() {
     let remote = Remote::new();
     let objects = remote.open(u64::MAX);
-    // One byte more than fits into as many parts of the usual size as a store joins.
+    // One byte more than fits in the maximum number of parts of the usual size.
     let content: Vec<u8> = (0..1_000_001_u32).map(|at| (at % 251) as u8).collect();
     let object = objects.put("a/b", &content).unwrap();
     objects.verify(&object).unwrap();
@@ -280,7 +280,7 @@ fn the_cache_outlives_the_process_and_is_checked() {
         assert_eq!(error.state(), SqlState::DATA_CORRUPTED);
         assert!(error.message().contains("object \"o/0\""), "{error}");
     }
-    // A smaller bound than what is there.
+    // The new limit is smaller than the content of the cache.
     let objects = remote.open(100);
     drop(objects.map(&put[1]).unwrap());
     assert!(!remote.cached(&put[0]).exists());

@@ -1,4 +1,4 @@
-//! The way from a URL and the environment to an S3 server, here one of a few lines.
+//! Tests the path from a URL and the environment to an S3 server, using a minimal mock server.
 
 use crate::objects::*;
 use parking_lot::Mutex;
@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Output};
 
-/// Serves what [`Objects`] asks of one bucket by path, to one client at a time.
+/// Serves the path-style requests that [`Objects`] sends to one bucket, for one client at a time.
 fn serve(listener: TcpListener) {
     let objects = Mutex::new(BTreeMap::new());
     for stream in listener.incoming().flatten() {
