@@ -1,27 +1,28 @@
-//! How fast rows come into a shard: what decides whether they are indexed as they come or once enough of them are there. Knows no rows, only bytes.
+//! Estimates the rate at which bytes are written to a shard. The rate decides whether rows are indexed as they arrive, or in
+//! batches.
 
 use std::time::{Duration, Instant};
 
-/// What came so long ago counts for 1/e of what comes now.
+/// The time constant of the exponential decay: bytes that arrived this long ago have 1/e of the weight of new bytes.
 const SPAN: Duration = Duration::from_secs(2);
 
-/// Bytes that came lately.
+/// An exponentially decaying count of the bytes that have arrived recently.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arrivals {
     last: Instant,
-    /// At the last arrival; less with each moment since then.
+    /// The decayed byte count as of the last arrival.
     recent: f64,
-    /// Since when rows have been coming.
+    /// The start of the current period of arrivals.
     since: Instant,
 }
 
 impl Arrivals {
-    /// None so far.
+    /// Creates a counter with no arrivals.
     pub(crate) fn new(now: Instant) -> Arrivals {
         Arrivals { last: now, recent: 0.0, since: now }
     }
 
-    /// Counts bytes that came. What writes none, as a delete does, is an arrival too.
+    /// Counts bytes that have arrived. A write without bytes, such as a delete, also counts as an arrival.
     pub(crate) fn note(&mut self, bytes: usize, now: Instant) {
         if self.quiet_for(now) > SPAN {
             (self.recent, self.since) = (0.0, now);
@@ -30,12 +31,13 @@ impl Arrivals {
         self.last = now;
     }
 
-    /// How long nothing has come.
+    /// The time since the last arrival.
     pub(crate) fn quiet_for(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.last)
     }
 
-    /// Bytes a second, of the last few seconds or since they began to come: it is high for a moment then.
+    /// The rate over the last few seconds, or since the arrivals began if that is more recent. It is briefly high just after they
+    /// begin.
     pub(crate) fn bytes_per_second(&self, now: Instant) -> f64 {
         let span = SPAN.as_secs_f64();
         let age = now.saturating_duration_since(self.since).as_secs_f64().max(1e-3);

@@ -1,4 +1,4 @@
-//! Background work on a shard: what there is, how it is watched and stopped.
+//! The kinds of background jobs on a shard, and the means to monitor and cancel them.
 
 use parking_lot::Mutex;
 use quiver_base::{Error, IndexId, Result, SegmentId, ShardId, SqlState, TxnId};
@@ -7,29 +7,29 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// What kind of background work a job is.
+/// The kind of a background job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum JobKind {
-    /// Memtable rows become a segment.
+    /// Writes the memtable's rows as a segment.
     Flush,
-    /// Memtable rows that have a graph become a segment; they stay in memory until the segment has a graph, too.
+    /// Flushes memtable rows that have a graph. They stay in memory until the new segment has a graph too.
     FlushIndexed,
-    /// Memtable rows get a graph. Nothing is published: see [`crate::Shard::link`].
+    /// Adds memtable rows to a graph. Nothing is published. See [`crate::Shard::link`].
     Link,
-    /// What an unfinished transaction has staged becomes a segment, so that it does not fill the memory.
+    /// Writes the staged rows of an unfinished transaction as a segment, so that they do not fill the memory.
     Spill,
-    /// Segments become one, dead rows are dropped.
+    /// Merges segments into one, and drops their dead rows.
     Compact,
-    /// A compaction whose indexes reuse nothing from earlier ones.
+    /// A compaction that rebuilds all indexes, and reuses nothing from the earlier ones.
     Rewrite,
-    /// A segment gets indexes it lacks.
+    /// Builds the indexes that a segment lacks.
     BuildIndex,
-    /// Tombstones of a segment become a delete bitmap object.
+    /// Writes the tombstones of a segment as a delete bitmap object.
     WriteDeletes,
 }
 
 impl JobKind {
-    /// All of them.
+    /// All kinds of jobs.
     pub const ALL: [JobKind; 8] = [
         JobKind::Flush,
         JobKind::FlushIndexed,
@@ -45,30 +45,30 @@ impl JobKind {
 /// A piece of background work that [`crate::Shard::pending_work`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
-    /// What to do.
+    /// The kind of the job.
     pub kind: JobKind,
-    /// The shard to do it for.
+    /// The shard that the job works on.
     pub shard: ShardId,
     pub(crate) input: JobInput,
 }
 
-/// What a job works on. Two jobs of a shard may run at once if they share no input.
+/// The input of a job. Two jobs of a shard may run concurrently if they share no input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum JobInput {
     Memtable,
-    /// Rows in memory without a graph.
+    /// The rows in memory that are not in a graph yet.
     Bare,
     Txn(TxnId),
     Segments(Vec<SegmentId>),
 }
 
 impl Job {
-    /// Whether rows leave memory by it.
+    /// Whether the job flushes the memtable.
     pub fn is_flush(&self) -> bool {
         matches!(self.kind, JobKind::Flush | JobKind::FlushIndexed)
     }
 
-    /// Whether both would work on the same rows.
+    /// Whether this job and `other` would work on the same rows.
     pub(crate) fn conflicts(&self, other: &Job) -> bool {
         self.shard == other.shard
             && match (&self.input, &other.input) {
@@ -80,36 +80,36 @@ impl Job {
     }
 }
 
-/// How a running job is watched and stopped.
+/// The progress counters and the cancellation flag of a running job.
 #[derive(Clone, Debug, Default)]
 pub struct JobControl {
-    /// Set to stop the job soon; it then fails with 57014.
+    /// Set this to cancel the job. It then soon fails with 57014.
     pub cancel: Arc<AtomicBool>,
-    /// Rows done so far.
+    /// The number of rows processed so far.
     pub done_rows: Arc<AtomicU64>,
-    /// Rows to do in all.
+    /// The total number of rows to process.
     pub total_rows: Arc<AtomicU64>,
-    /// Threads an index build may use.
+    /// The number of threads that an index build may use.
     pub threads: usize,
-    /// The vector index that it builds now.
+    /// The progress of the vector index that the job is building, if any.
     pub building: Arc<Mutex<Option<Building>>>,
 }
 
-/// How far a vector index is built, of one segment's rows.
+/// The progress of a vector index build over the rows of one segment.
 #[derive(Clone, Debug)]
 pub struct Building {
-    /// The index.
+    /// The index that is being built.
     pub index: IndexId,
-    /// Of which kind.
+    /// The kind of the index.
     pub kind: VectorIndexKind,
-    /// Rows linked, or put in a list, so far.
+    /// The number of rows that have been added to the graph or to a list so far.
     pub done_rows: Arc<AtomicU64>,
-    /// Rows that have a vector.
+    /// The number of vectors to index.
     pub total_rows: u64,
 }
 
 impl JobControl {
-    /// Counts rows as done; fails if the job is to stop.
+    /// Counts rows as processed. Fails if the job has been cancelled.
     pub(crate) fn advance(&self, rows: usize) -> Result<()> {
         self.done_rows.fetch_add(rows as u64, Ordering::Relaxed);
         if self.cancel.load(Ordering::Relaxed) {

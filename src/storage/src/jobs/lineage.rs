@@ -1,8 +1,8 @@
 //! Remembers which segments the rows of large updates have come from.
 //!
-//! An update deletes its rows from one segment and writes their new versions to others. If those are merged with the old segment, each
-//! unchanged vector takes over its node in the old graph, and no graph has to be built. The lineage is only a hint for preparing and
-//! choosing that merge. It lives in the leader's memory, and without it the new segments get graphs of their own.
+//! An update deletes its rows from one segment and writes their new versions to others. If those are merged with the old segment,
+//! each unchanged vector takes over its node in the old graph, and no graph has to be built. The lineage is only a hint for
+//! preparing and choosing that merge. It lives in the leader's memory, and without it the new segments get graphs of their own.
 
 use super::job::JobKind;
 use crate::version::Version;
@@ -12,20 +12,21 @@ use quiver_base::{RowId, SegmentId};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// An update counts as large from this many rows on. The origin of one in so many new versions is sampled at first.
+/// An update counts as large from this many rows on. Initially, the origin of one in this many new versions is sampled.
 pub const LINEAGE_STRIDE: u64 = 256;
-/// The most samples of a shard. Beyond that, every other one is dropped, up to `HALVINGS_MAX` times, and then the oldest ones.
+/// The maximum number of samples for a shard. Beyond that, every second sample is dropped, up to `HALVINGS_MAX` times, and after
+/// that the oldest samples are dropped.
 const SAMPLES_MAX: usize = 1 << 16;
 const HALVINGS_MAX: u32 = 4;
-/// The most runs in [`Parents`]. A full memtable of embeddings has fewer rows.
+/// The maximum number of runs in [`Parents`]. A full memtable of embeddings has fewer rows than this.
 const RUNS_MAX: usize = 1 << 16;
 /// The rows from one parent get a segment of their own only if they are at least this share of those that are written.
 const FAMILY_SHARE: usize = 32;
 
-/// What a shard knows of the rows that updates have replaced.
+/// A shard's record of the rows that updates have replaced.
 #[derive(Debug, Default)]
 pub(crate) struct Lineage {
-    /// The old version of each sampled new one.
+    /// Maps each sampled new version to its old version.
     origins: BTreeMap<RowId, RowId>,
     /// How often the samples have been thinned out.
     halvings: u32,
@@ -34,7 +35,8 @@ pub(crate) struct Lineage {
     found_at: HashMap<SegmentId, Instant>,
 }
 
-/// The indexed segments from which the newest row versions have come. The first id of each run maps to its last id and its parent.
+/// The indexed segments from which the newest row versions have come. The first id of each run maps to its last id and its
+/// parent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Parents(BTreeMap<RowId, (RowId, SegmentId)>);
 
@@ -44,8 +46,8 @@ impl Parents {
         (new <= *last).then_some(*parent)
     }
 
-    /// Makes the rows from each parent adjacent, and returns the lengths of these groups. The rows keep their order within a group.
-    /// Those of parents with few rows form one group with those that have no parent.
+    /// Makes the rows from each parent adjacent, and returns the lengths of these groups. The rows keep their order within a
+    /// group. Those of parents with few rows form one group with those that have no parent.
     ///
     /// An update reads several segments at once, and a new segment can be merged with only one of them.
     pub(crate) fn group<T>(&self, rows: &mut [T], id: impl Fn(&T) -> RowId, rows_min: usize) -> Vec<usize> {
@@ -63,7 +65,7 @@ impl Parents {
 }
 
 impl Lineage {
-    /// Records pairs of an old and a new version, which ascend by the new one.
+    /// Records pairs of an old and a new row version. The pairs must be sorted by the new version.
     pub(crate) fn note(&mut self, version: &Version, replaced: &[(RowId, RowId)]) {
         let mut rest = replaced;
         while let Some((old, first)) = rest.first() {
@@ -139,7 +141,7 @@ impl Lineage {
         (3 * votes * self.stride() >= u64::from(ids.len())).then_some(at)
     }
 
-    /// How long ago this was first asked for a segment.
+    /// The time since the first call of this method for a segment.
     pub(crate) fn waited(&mut self, parent: SegmentId) -> Duration {
         self.found_at.entry(parent).or_insert_with(Instant::now).elapsed()
     }

@@ -1,5 +1,5 @@
-//! Rows of chunks and segments become one new segment, without those that are dead for every reader. They are ordered by the table's
-//! partition key, if it has one, and then by row id.
+//! Writes the rows of chunks and segments as new segments, leaving out rows that are dead for every reader. The rows are ordered
+//! by the table's partition key, if it has one, and then by row id.
 
 mod grouping;
 
@@ -13,7 +13,7 @@ use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, Result, RowId, SegmentId, Timestamp};
 use std::sync::atomic::Ordering;
 
-/// A row to write: its id, its part, its position there.
+/// A row to write: its id, the index of its part, and its position in that part.
 type Source = (RowId, u32, u32);
 
 /// Rows of a segment count as scattered if they span this many times their number.
@@ -23,9 +23,10 @@ const SCATTERED_ROWS: usize = 256;
 /// Runs of rows from one part are written separately if they have this length on average.
 const RUN_ROWS_MIN: usize = 128;
 
-/// Writes the rows of `parts` that were not deleted by `as_of`, as several segments of equal size if they are too many for one. The new
-/// versions of an update are [divided by the segment that they have left](super::lineage::Parents::group).
-/// `is_sized` says that the leader has chosen the parts to fit one segment by their bytes, and would merge any pieces again.
+/// Writes the rows of `parts` that were not deleted by `as_of`, as several segments of equal size if they are too many for one.
+/// The new versions of an update are [divided by the segment that they have left](super::lineage::Parents::group). `is_sized`
+/// means that the leader chose the parts so that their bytes fit one segment. They are then not split by size, because the leader
+/// would merge the pieces again.
 pub(crate) fn write_rows(run: &Run<'_>, parts: &[Part], is_sized: bool) -> Result<Vec<SegmentMeta>> {
     let Run { env, shard, layout, as_of, control, .. } = *run;
     let mut order = surviving_rows(parts, as_of)?;
@@ -69,7 +70,7 @@ pub(crate) fn write_rows(run: &Run<'_>, parts: &[Part], is_sized: bool) -> Resul
 
 fn average_row_bytes(parts: &[Part], columns: &[ColumnId]) -> usize {
     let row_bytes = |part: &Part| columns.iter().map(|id| part.value_bytes(*id)).sum::<usize>();
-    // Of a segment that is only in a remote store, nothing else is known.
+    // The file size is the only estimate available for a segment that has no local copy.
     let file_bytes = |part: &Part| match part {
         Part::Segment(sealed) => sealed.meta().data.bytes as usize,
         Part::Memory(_) => 0,
@@ -79,7 +80,8 @@ fn average_row_bytes(parts: &[Part], columns: &[ColumnId]) -> usize {
     bytes / parts.iter().map(|part| part.rows() as usize).sum::<usize>().max(1)
 }
 
-/// Cuts rows where their part changes, so that they need not be copied into one batch. They stay together if the runs would be short.
+/// Splits rows where their part changes, so that they need not be copied into one batch. They stay together if the runs would be
+/// short.
 fn long_runs(rows: &[Source]) -> Vec<&[Source]> {
     let runs = || rows.chunk_by(|one, next| one.1 == next.1);
     if runs().count() * RUN_ROWS_MIN <= rows.len() { runs().collect() } else { vec![rows] }
@@ -129,7 +131,7 @@ fn read_rows(
     interleave_batches(batches[0].schema(), &batches, &order)
 }
 
-/// A run is read as one, which a segment does without looking at single rows.
+/// Reads rows of one part. Consecutive rows are read as a range, which a segment can do without looking at single rows.
 fn read_positions(
     layout: &TableLayout,
     columns: &[ColumnId],
@@ -145,7 +147,7 @@ fn read_positions(
     }
 }
 
-/// Rows are scattered when a segment is written in another order than it has.
+/// Whether rows are spread thinly over a segment. That happens when a segment is rewritten in a different order.
 fn is_scattered(part: &Part, rows: &[u32]) -> bool {
     let span = rows.iter().max().zip(rows.iter().min()).map_or(0, |(last, first)| (last - first) as usize);
     matches!(part, Part::Segment(_)) && rows.len() > SCATTERED_ROWS && span > SCATTERED_SPAN * rows.len()
@@ -168,7 +170,7 @@ fn read_scattered(
     interleave_batches(pieces[0].schema(), &pieces, &rows.iter().map(place).collect::<Vec<_>>())
 }
 
-/// The layout with columns that the parts have and it does not know yet: it may be older than they are.
+/// Extends the layout with the columns that the parts have and it lacks, because the layout may be older than the parts.
 fn with_columns_of(layout: &TableLayout, parts: &[Part]) -> Result<TableLayout> {
     let mut wide = layout.clone();
     for part in parts {
@@ -182,8 +184,9 @@ fn with_columns_of(layout: &TableLayout, parts: &[Part]) -> Result<TableLayout> 
     Ok(wide)
 }
 
-/// Columns that a part has and the layout does not know yet: ids rise, so they are greater than all that it knows. Parts that
-/// differ in them are not merged: rows without the column may have a missing value that only a newer layout knows.
+/// The columns of a part that are newer than the layout. Column ids increase, so these ids are greater than all of the layout's.
+/// Parts that differ in such columns are not merged, because rows without the column may need a missing value that only a newer
+/// layout has.
 pub(crate) fn unknown_columns(layout: &TableLayout, part: &Part) -> Vec<ColumnId> {
     let newest = layout.columns.iter().map(|column| column.id).max().max(layout.last_column);
     let is_unknown = |id: &ColumnId| newest.is_none_or(|newest| *id > newest);
@@ -193,7 +196,7 @@ pub(crate) fn unknown_columns(layout: &TableLayout, part: &Part) -> Vec<ColumnId
     }
 }
 
-/// An id that no segment has had: drawn by chance, so that jobs that end in no publish leave no claim.
+/// Returns an id that no segment has had. It is random, so that a job whose result is never published reserves nothing.
 fn new_segment_id() -> SegmentId {
     SegmentId(crate::random::unique() >> 1)
 }

@@ -1,4 +1,4 @@
-//! Which background job is the most useful now.
+//! Chooses the most useful background job to run next on a shard.
 
 mod reunions;
 
@@ -19,63 +19,69 @@ use std::collections::BTreeMap;
 
 /// Segments are of similar size if none is larger than this many times all smaller ones together.
 const SIZE_RATIO: f64 = 4.0;
-/// The ratio for a segment that is about to get its first graph. Its merge discards no graph, and spares every search a traversal.
+/// The size ratio for a segment that is about to get its first graph. Merging it discards no graph, and saves every search a
+/// traversal.
 const UNINDEXED_SIZE_RATIO: f64 = 24.0;
-/// The ratio up to which segments are of similar size while rows trickle in: a segment is not rewritten again and again for a few
-/// rows, in competition with searches.
+/// The size ratio while rows trickle in. It is lower, so that a segment is not rewritten repeatedly for a few new rows, which
+/// would compete with searches.
 const TRICKLE_SIZE_RATIO: f64 = 2.5;
-/// The ratio of similar size, while rows trickle in, for a segment of more than `LARGE_ROWS`, which takes many seconds to rewrite
-/// (at 384 dimensions, as in the other figures here).
+/// The size ratio while rows trickle in, for a segment with more than `LARGE_ROWS` rows. Such a segment takes many seconds to
+/// rewrite. Like the other times in this file, that assumes 384 dimensions.
 const LARGE_SIZE_RATIO: f64 = 1.0;
 const LARGE_ROWS: u64 = 65_536;
-/// So many of similar size become one as soon as they are there, unless rows are loaded.
+/// This many segments of similar size are enough for a merge, except during a bulk load or a stream.
 const FAN_IN_MIN: usize = 2;
-/// So few rows become one segment while they trickle in, whatever the sizes, if they would fit in memory: to write them anew takes about a second.
+/// While rows trickle in, segments with at most this many rows in total are merged regardless of their sizes, provided that they
+/// would fit in a memtable. Rewriting them takes about a second.
 const TINY_ROWS: u64 = 16_384;
-/// While rows trickle in, merges of up to so many rows come first, and only such ones begin beside a larger one: that takes seconds, in which
-/// segments of what came would become so many that searches are slow.
+/// While rows trickle in, merges of up to this many rows have priority, and only they may start while a larger merge runs. A
+/// larger merge takes seconds, during which new segments would otherwise pile up and slow searches down.
 const SMALL_MERGE_ROWS: u64 = 32_768;
-/// How many times `settle_after` a small segment waits to be merged before it gets a graph of its own.
+/// During a bulk load, a small segment waits this many times `settle_after` to be merged before it gets a graph of its own.
 const MERGE_PATIENCE: u32 = 10;
-/// While rows arrive, a segment gets cold lists only after so many times `settle_after`. Most are merged away before that.
+/// While rows arrive, a segment gets cold lists only after this many times `settle_after`. Most segments are merged away before
+/// that.
 const COLD_LISTS_PATIENCE: u32 = 300;
 
-/// The share of dead rows past which a segment is rewritten during a bulk load. A load that replaces all rows then copies each old one
-/// about once, and not four times as with a fifth.
+/// The share of dead rows above which a segment is rewritten during a bulk load. A load that replaces all rows then copies each
+/// old row about once. With a share of a fifth, it would copy each four times.
 const LOAD_DEAD_SHARE_MAX: f64 = 0.5;
 
-/// The key indexes that a shard keeps in memory, for segments that are older than a key, may take this share of the memory limit.
+/// The key indexes that a shard builds in memory, for segments that are older than a key, may take this share of the memory
+/// limit.
 const UNFILED_KEYS_SHARE: usize = 64;
 /// The bytes of a row in a key index.
 const KEY_ENTRY_BYTES: usize = 12;
 
-/// At so many times the bytes at which memory is flushed rows leave it without waiting for a graph.
+/// A memtable that has reached this many times its flush threshold is flushed without waiting for a graph.
 pub(crate) const OVERFULL: usize = 2;
 
-/// A stream brings up to this many times the bytes a second of a trickle, and is flushed at this many times its bytes. A batch build
-/// is about that much faster than insertion.
+/// A stream has up to this many times the write rate of a trickle, and is flushed at this many times the size. A batch build is
+/// faster than insertion into a graph by about this factor.
 pub(crate) const STREAM_FACTOR: usize = 4;
-/// The most segments that are smaller than a full memtable during a stream.
+/// A stream counts as a bulk load if more than this many segments are smaller than a full memtable.
 const STREAM_SEGMENTS_MAX: usize = 12;
 
-/// During a bulk load, a segment with vectors that is smaller than this share of a memtable is a single batch, which bypassed the log.
+/// During a bulk load, a segment with vectors that is smaller than this share of a memtable is a single batch, which bypassed the
+/// log.
 const BATCH_SHARE: u64 = 8;
-/// So many batches are merged at once, and only with each other. Their vectors are then written about as often as flushed ones.
-/// A stream that has become a bulk load has enough of them.
+/// This many batches are needed for a merge, and batches are merged only with each other. Their vectors are then written about as
+/// often as flushed vectors. A stream that has just turned into a bulk load has enough small segments for such a merge.
 const BATCH_FAN_IN: usize = STREAM_SEGMENTS_MAX + 1;
 
-/// How fast rows come.
+/// How fast rows are being written to a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pace {
-    /// Faster than they could be indexed in small pieces.
+    /// A bulk load: rows arrive too fast to be indexed in small pieces.
     Load,
     /// Too fast for insertion into a graph, but slowly enough that a batch build can follow each flush.
     Stream,
-    /// Slowly.
+    /// Rows arrive slowly enough to be inserted into a graph.
     Trickle,
-    /// Nothing has been written for a while: what is there may be brought into its final form.
+    /// Nothing has been written for a while, so all data may be brought into its final form.
     Settled,
-    /// So may what is in segments, as a statement waits for it; what came into memory since stays there, or there would be no end of it.
+    /// A statement is waiting for the segments to reach their final form. New rows stay in the memtable until it is full, because
+    /// the wait might otherwise never end.
     Awaited,
 }
 
@@ -95,30 +101,31 @@ impl Pace {
     }
 }
 
-/// Segments that can be merged with each other, by the columns of theirs that the table's layout does not know.
+/// Groups of segments that can be merged with each other, keyed by those of their columns that are newer than the table's layout.
 type Alike<'a> = BTreeMap<Vec<ColumnId>, Vec<&'a Sealed>>;
 
-/// What is to be merged.
+/// The conditions that a set of segments must meet to be merged.
 #[derive(Clone, Copy)]
 struct Wanted {
-    /// Rows of each segment, at least.
+    /// The minimum number of rows in each input segment.
     rows_min: u64,
-    /// Rows of the new segment, at most.
+    /// The maximum number of rows in the new segment.
     rows_max: u64,
-    /// Up to how many times all smaller ones together is similar; `None`: as the pace has it.
+    /// A segment counts as similar if it is at most this many times as large as all smaller ones together. `None` selects the
+    /// ratio for the current pace.
     ratio: Option<f64>,
-    /// At least so many segments.
+    /// The minimum number of segments.
     count: usize,
 }
 
-/// What the choice depends on.
+/// The inputs for choosing a job.
 pub(crate) struct Policy<'a> {
     pub(crate) env: &'a StorageEnv,
     pub(crate) shard: ShardId,
     pub(crate) version: &'a Version,
     pub(crate) layout: &'a TableLayout,
     pub(crate) running: &'a [Job],
-    /// Kinds that there is no thread for.
+    /// The kinds of jobs for which no thread is free.
     pub(crate) without_thread: &'a [JobKind],
     pub(crate) oldest_read_ts: Timestamp,
     pub(crate) pace: Pace,
@@ -127,9 +134,9 @@ pub(crate) struct Policy<'a> {
 }
 
 impl Policy<'_> {
-    /// The most useful job that there is a thread for and that does not get in the way of a running one.
+    /// Returns the most useful job that has a free thread and does not conflict with a running job.
     pub(crate) fn choose(&self) -> Option<Job> {
-        // A segment is searched row by row until it has a graph, so a merge of it can wait.
+        // A segment is searched row by row until it has a graph, so building the graph can be more urgent than a merge.
         let graph_first = || match self.pace {
             Pace::Trickle | Pace::Stream => self.build_index(),
             Pace::Settled if self.is_mostly_indexed() => self.build_index(),
@@ -170,14 +177,16 @@ impl Policy<'_> {
         (has_thread && !self.running.iter().any(|other| other.conflicts(&job))).then_some(job)
     }
 
-    /// Memory is full, or what is in it should have a graph or one BM25 file, and little or no more is coming.
+    /// A flush is due if the memtable is full, or if its rows should get a graph or a single BM25 file and the write rate allows
+    /// that. It is also due if it would let dead rows be reclaimed.
     fn flush(&self) -> Option<Job> {
         let (memtable, options) = (&self.version.memtable, &self.env.options);
         let (bytes, bytes_max) = (memtable.bytes(), options.memtable_bytes_max);
         let is_searched = !self.layout.vector_indexes.is_empty() || !self.layout.text_indexes.is_empty();
         let indexed = is_searched && memtable.rows() >= options.index_rows_min;
         let bare = if indexed { memtable.bare(self.layout).bytes } else { bytes };
-        // Most rows have a graph: there is time for the segment to get one first, unless far more have come meanwhile.
+        // If most rows are in a graph, the new segment gets its graph before it replaces them, unless rows arrive fast or the
+        // memtable is overfull.
         let is_linked = bare < bytes / 2
             && !matches!(self.pace, Pace::Load | Pace::Stream)
             && bytes < OVERFULL * bytes_max;
@@ -194,7 +203,7 @@ impl Policy<'_> {
         self.job(if is_linked { JobKind::FlushIndexed } else { JobKind::Flush }, JobInput::Memtable)
     }
 
-    /// The recently deleted rows of a segment that neither a reader nor an inherited value needs.
+    /// The number of a segment's recently deleted rows that neither a reader nor an inherited value needs.
     fn reclaimable_rows(&self, sealed: &Sealed) -> usize {
         sealed.deletes.settled_by(self.version.reclaimable_ts(self.oldest_read_ts))
     }
@@ -220,7 +229,7 @@ impl Policy<'_> {
         f64::from(meta.rows - meta.live_rows()) + deleted as f64 > f64::from(meta.rows) * share_max
     }
 
-    /// Whether a table with a time to live has come to rest with mostly dead rows in memory. Only a flush frees them.
+    /// Whether a table with a time to live is idle and has mostly dead rows in its memtable. Only a flush frees them.
     fn is_memory_mostly_expired(&self) -> bool {
         let memtable = &self.version.memtable;
         let dead = || {
@@ -229,7 +238,8 @@ impl Policy<'_> {
         self.layout.expires && self.pace == Pace::Settled && dead() > memtable.rows() / 2
     }
 
-    /// Enough rows for a graph have trickled in, or for it to grow. If no more come, these are rows that wait for the end of a flush.
+    /// A link job is due if enough rows have trickled in to start a memtable graph or to extend it. On a settled shard, this
+    /// applies to rows that are waiting for a flush.
     fn link(&self) -> Option<Job> {
         let memtable = &self.version.memtable;
         let may_grow = matches!(self.pace, Pace::Trickle | Pace::Settled)
@@ -245,8 +255,9 @@ impl Policy<'_> {
         large.filter_map(|(txn, _)| self.job(JobKind::Spill, JobInput::Txn(*txn))).next()
     }
 
-    /// Segments of similar size become one: enough of them while rows are loaded, any two otherwise, since each is one more that a search walks
-    /// through. A large one is left alone until the smaller ones together are worth making its graph anew.
+    /// Merges segments of similar size. A bulk load or a stream waits for several of them. Otherwise two are enough, since every
+    /// search has to visit each segment. A large segment is left alone until the smaller ones together justify rebuilding its
+    /// graph.
     fn merge(&self) -> Option<Job> {
         let (mut alike, mut batches) = (Alike::new(), Alike::new());
         let graphs_first =
@@ -267,12 +278,12 @@ impl Policy<'_> {
         let any = Wanted { rows_max, ..small };
         let fan_in = self.env.options.compaction_fan_in.max(FAN_IN_MIN);
         let many = Wanted { ratio: Some(SIZE_RATIO), count: fan_in, ..any };
-        // Of which none is as large as the smaller ones together: there would be ever more of them.
+        // Large segments of about equal size do not meet `LARGE_SIZE_RATIO`, so without this rule they would pile up.
         let large = Wanted { rows_min: LARGE_ROWS, ..many };
         let wanted: &[Wanted] = match self.pace {
             Pace::Trickle if self.merges_many_rows() => &[small],
             Pace::Trickle => &[small, any, large],
-            // Merges must leave processors to the builds that follow the flushes.
+            // Merges must leave CPUs to the index builds that follow the flushes.
             Pace::Stream if self.merges_many_rows() => &[],
             Pace::Load | Pace::Stream => &[many],
             Pace::Settled | Pace::Awaited => &[any],
@@ -289,16 +300,16 @@ impl Policy<'_> {
         self.pace == Pace::Load && meta.object_bytes() < bytes_max && meta.vector_objects().next().is_some()
     }
 
-    /// The most segments that are wanted as one, of lists that ascend by size.
+    /// The longest run of segments that meets the conditions for a merge. Each list in `alike` must ascend by size.
     fn longest_run(&self, alike: &Alike<'_>, wanted: &Wanted) -> Option<Vec<SegmentId>> {
-        // Of runs that are equally long the last counts: that of the smallest segments.
+        // Among runs of equal length, `max_by_key` returns the last, which has the smallest segments.
         let starts = alike.values().flat_map(|list| (0..list.len()).rev().map(move |first| &list[first..]));
         let starts = starts.filter(|list| self.written_rows(list[0]) >= wanted.rows_min);
         let run = starts.map(|list| self.similar(list, wanted)).max_by_key(|run| run.len())?;
         (run.len() >= wanted.count).then_some(run)
     }
 
-    /// As many of the first segments as are of similar size and fit one; ascending by size.
+    /// The longest prefix of `segments` whose members are of similar size and fit in one segment. The input must ascend by size.
     fn similar(&self, segments: &[&Sealed], wanted: &Wanted) -> Vec<SegmentId> {
         let (mut rows, mut bytes, mut written_bytes, mut build_bytes) = (0u64, 0u64, 0u64, 0);
         let fits = segments.iter().enumerate().take_while(|(at, sealed)| {
@@ -311,7 +322,8 @@ impl Policy<'_> {
             let is_tiny = self.pace == Pace::Trickle
                 && rows <= TINY_ROWS
                 && bytes <= self.env.options.memtable_bytes_max as u64;
-            // A merge by size frees nothing, so it leaves the reserve to what does, unless a statement waits for it.
+            // A merge by size frees no disk space, so it leaves the disk's reserve to jobs that do, unless a statement waits for
+            // it.
             let has_room = match self.pace {
                 Pace::Awaited => self.env.objects.has_room_for_merge(written_bytes),
                 _ => self.env.objects.has_room_beside_reserve(written_bytes),
@@ -336,20 +348,20 @@ impl Policy<'_> {
         }
     }
 
-    /// Rows that a merge would write: those that some reader may still see.
+    /// The number of rows that a merge would write, which are those that some reader may still see.
     fn written_rows(&self, sealed: &Sealed) -> u64 {
         let settled = self.reclaimable_rows(sealed) as u64;
         u64::from(sealed.meta().live_rows()).saturating_sub(settled)
     }
 
-    /// About as many bytes as they take.
+    /// The approximate size of the rows that a merge would write.
     fn written_bytes(&self, sealed: &Sealed) -> u64 {
         let meta = sealed.meta();
         let share = self.written_rows(sealed) as f64 / f64::from(meta.rows.max(1));
         (meta.object_bytes() as f64 * share) as u64
     }
 
-    /// Whether segments are being merged that take seconds.
+    /// Whether a merge of more than `SMALL_MERGE_ROWS` rows is running on this shard. Such a merge takes seconds.
     fn merges_many_rows(&self) -> bool {
         let mut merges =
             self.running.iter().filter(|job| job.kind == JobKind::Compact && job.shard == self.shard);
@@ -362,7 +374,7 @@ impl Policy<'_> {
         })
     }
 
-    /// A segment is written anew if many of its rows are dead for every reader, or if it [is outdated](Self::is_outdated).
+    /// Rewrites a segment if many of its rows are dead for every reader, or if it [is outdated](Self::is_outdated).
     fn rewrite(&self) -> Option<Job> {
         let dead = |sealed: &&Sealed| self.has_many_dead(sealed, self.reclaimable_rows(sealed));
         let waits = self.pace == Pace::Trickle && self.merges_many_rows();
@@ -404,7 +416,8 @@ impl Policy<'_> {
         self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))
     }
 
-    /// While rows are loaded, a small segment gets a graph only if it has not been merged for a while.
+    /// Builds a segment's missing indexes. During a bulk load, a small segment gets them only if it has not been merged for a
+    /// while.
     fn build_index(&self) -> Option<Job> {
         let options = &self.env.options;
         let due = |sealed: &&Sealed| {
@@ -433,7 +446,8 @@ impl Policy<'_> {
         self.job(JobKind::BuildIndex, JobInput::Segments(vec![sealed.meta().id]))
     }
 
-    /// No statement waits for the replacement of a graph that an earlier version has built, and a shard replaces one at a time.
+    /// Replaces a graph that an earlier version has built. No statement waits for this job, and a shard replaces one graph at a
+    /// time.
     fn replace_graph(&self) -> Option<Job> {
         let is_quiet = matches!(self.pace, Pace::Settled | Pace::Trickle)
             && self.running.iter().all(|job| job.shard != self.shard);
@@ -443,7 +457,8 @@ impl Policy<'_> {
         self.job(JobKind::BuildIndex, JobInput::Segments(vec![sealed.meta().id]))
     }
 
-    /// Tombstones of segments fill the memory. Those of rows in memory go with the next flush.
+    /// Writes a delete bitmap if the tombstones of segments take too much memory. Tombstones of memtable rows disappear with the
+    /// next flush.
     fn write_deletes(&self) -> Option<Job> {
         let settled = |sealed: &Sealed| self.reclaimable_rows(sealed);
         if self.version.segments.iter().map(settled).sum::<usize>() <= self.env.options.tombstones_max {

@@ -1,4 +1,4 @@
-//! The log command that makes a job's result take effect: what it says, and what apply does with it.
+//! Defines the log command that makes a job's result take effect, and applies it to a version of the shard.
 
 use crate::frame::Format;
 use crate::objects::ObjectRef;
@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 const FORMAT: Format = Format { magic: *b"QVPB", version: 1, name: "publish" };
 
-/// What a job made of one position of the log, with what must still hold when it is applied. Every object it names is durable.
+/// The result of a job that ran at one position of the log, with the preconditions that must still hold when it is applied. Every
+/// object that it references is durable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Publish {
     pub(crate) shard: ShardId,
@@ -26,47 +27,49 @@ pub(crate) enum Change {
     Flush { from: Timestamp, to: Timestamp, as_of: Timestamp, add: Vec<SegmentMeta> },
     /// Batches `from..to` that a transaction staged are in `add`.
     Spill { txn: TxnId, from: u64, to: u64, add: Vec<SegmentMeta> },
-    /// Rows of `remove` are in `add`, except those deleted by `as_of`. Each goes with the age of the bitmap that was read.
+    /// The rows of `remove` are in `add`, except those deleted by `as_of`. Each removed segment comes with the timestamp of the
+    /// delete bitmap that the job read.
     Merge { as_of: Timestamp, remove: Vec<(SegmentId, Option<Timestamp>)>, add: Vec<SegmentMeta> },
-    /// A segment has new indexes, and some that nobody declares any more are gone. `vectors` are those of the new ones that keep
-    /// vectors of their own.
+    /// A segment gains new indexes, and loses indexes that are no longer declared. `vectors` has the vector files of those new
+    /// indexes that store vectors of their own.
     Graphs {
         segment: SegmentId,
         add: Vec<(IndexId, ObjectRef)>,
         vectors: Vec<(IndexId, ObjectRef)>,
         remove: Vec<IndexId>,
-        /// New files of indexes of values.
+        /// The new files of value indexes and BM25 indexes.
         #[serde(default)]
         lookups: Vec<LookupFile>,
     },
-    /// A bitmap in place of one of age `previous`.
+    /// A new delete bitmap replaces the one whose timestamp is `previous`.
     Deletes { segment: SegmentId, previous: Option<Timestamp>, deletes: DeletesRef },
 }
 
-/// What a publish did on apply.
+/// The outcome of applying a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PublishOutcome {
     /// The manifest changed.
     Done,
-    /// It no longer fitted (another job was first, or its input is gone): nothing changed and its objects are garbage.
+    /// A precondition failed, because another job finished first or the input is gone. Nothing changed, and the objects of the
+    /// publish are garbage.
     Stale,
 }
 
 impl Publish {
-    /// Versioned bytes for the log.
+    /// Encodes the publish in a versioned format for the log.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = FORMAT.start();
         rmp_serde::encode::write(&mut out, self).expect("plain data, written to memory");
         FORMAT.finish(out)
     }
 
-    /// Reads them back.
+    /// Decodes the bytes that `encode` has produced.
     pub fn decode(bytes: &[u8]) -> Result<Publish> {
         let body = FORMAT.open(bytes)?.rest();
         rmp_serde::from_slice(body).map_err(|cause| Error::corrupt(format!("publish: {cause}")))
     }
 
-    /// The segments that it adds.
+    /// The segments that the publish adds.
     pub(crate) fn added(&self) -> &[SegmentMeta] {
         match &self.change {
             Change::Flush { add, .. } | Change::Spill { add, .. } | Change::Merge { add, .. } => add,
@@ -79,17 +82,18 @@ impl Publish {
         matches!(&self.change, Change::Graphs { add, remove, lookups, .. } if add.is_empty() && remove.is_empty() && lookups.is_empty())
     }
 
-    /// Whether it moves committed rows out of memory.
+    /// Whether the publish moves committed rows out of memory.
     pub fn is_flush(&self) -> bool {
         matches!(self.change, Change::Flush { .. })
     }
 
-    /// Whether it adds segments to a transaction.
+    /// Whether the publish adds segments to a transaction.
     pub fn is_spill(&self) -> bool {
         matches!(self.change, Change::Spill { .. })
     }
 
-    /// Whether it adds segments to a transaction that has not spilled, and replaces none of its staged rows. It depends on no other publish.
+    /// Whether the publish adds segments to a transaction that has not spilled, and replaces none of its staged rows. Such a
+    /// publish depends on no other.
     pub fn is_upload(&self) -> bool {
         matches!(self.change, Change::Spill { to: 0, .. })
     }
@@ -99,7 +103,7 @@ impl Publish {
         self.added().iter().flat_map(|meta| &meta.keys).map(|(.., object)| object)
     }
 
-    /// Whether all segments that it adds are grouped by this partition key.
+    /// Whether all segments that the publish adds are grouped by this partition key.
     pub fn is_grouped_by(&self, key: Option<ColumnId>) -> bool {
         self.added().iter().all(|meta| meta.grouped_by == key)
     }
@@ -126,7 +130,7 @@ impl Publish {
         }
     }
 
-    /// The shard it is for.
+    /// The shard to which the publish applies.
     pub fn shard(&self) -> ShardId {
         self.shard
     }
@@ -145,7 +149,7 @@ impl Publish {
         }
     }
 
-    /// Objects that exist because of it.
+    /// The objects that the job has created.
     pub fn objects(&self) -> Vec<&ObjectRef> {
         match &self.change {
             Change::Flush { add, .. } | Change::Spill { add, .. } | Change::Merge { add, .. } => {
@@ -161,7 +165,7 @@ impl Publish {
 }
 
 impl Version {
-    /// Applies a publish. `None` if it is stale; else segments whose objects may have left the manifest.
+    /// Applies a publish. Returns `None` if it is stale, and otherwise the segments whose objects may have left the manifest.
     pub(crate) fn publish(
         &mut self,
         publish: &Publish,
@@ -172,7 +176,7 @@ impl Version {
             return None;
         }
         let replaced = match &publish.change {
-            // Only a restore that has skipped a flush meets a job that would drop the origin of an inherited value.
+            // The job would drop the origin of an inherited value. This happens only in a restore that has skipped a flush.
             Change::Merge { as_of, .. } | Change::Deletes { deletes: DeletesRef { as_of, .. }, .. }
                 if self.reclaimable_ts(*as_of) < *as_of =>
             {
@@ -206,7 +210,8 @@ impl Version {
         self.flushed_ts = to;
         self.inheriting = self.inheriting.and_then(|commits| commits.after(to));
         let taken = self.memtable.cut(to, &env.memory);
-        // A chunk that was cut comes whole: deletes of rows that stay are newer than `as_of`, and no new segment has them.
+        // A chunk that was split is returned whole. That is harmless, because the deletes of its remaining rows are newer than
+        // `as_of`, and no new segment has those rows.
         let deleted = taken.iter().flat_map(|entry| {
             entry.deletes.iter().map(|(row, ts)| (entry.chunk.row_ids()[row as usize], ts))
         });
@@ -302,7 +307,7 @@ impl Version {
         Some(vec![old])
     }
 
-    /// Forgets deletes that a job dealt with; returns those newer than `as_of`.
+    /// Removes the tombstones up to `as_of`, which the job has applied, and returns the newer deletes.
     fn settle(
         &mut self,
         deleted: impl Iterator<Item = (RowId, Timestamp)>,
@@ -328,7 +333,7 @@ impl Version {
     }
 }
 
-/// How new the bitmap of a segment is.
+/// The timestamp of a segment's delete bitmap, if it has one.
 pub(crate) fn bitmap_age(sealed: &Sealed) -> Option<Timestamp> {
     sealed.meta().deletes.as_ref().map(|deletes| deletes.as_of)
 }

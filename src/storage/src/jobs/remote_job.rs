@@ -1,5 +1,5 @@
-//! Merges and index builds that another process does. The job travels as the manifest entries of its segments, so that process needs the object
-//! store and the table's layout, and nothing of the log.
+//! Runs merges and index builds in another process. A job is sent as the manifest entries of its segments, so that process needs
+//! only the object store and the table's layout, and no access to the log.
 
 use super::job::{Job, JobControl, JobInput, JobKind};
 use super::lineage::Parents;
@@ -16,25 +16,25 @@ use quiver_base::{Error, Result, ShardId, Timestamp, TxnId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// All that a job over segments reads of its shard.
+/// Everything that a job over segments needs to know about its shard.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct JobInputs {
     shard: ShardId,
     kind: JobKind,
-    /// Every reader sees the deletes up to here.
+    /// Every reader sees the deletes up to this timestamp.
     as_of: Timestamp,
     /// Each segment with the deletes that its published bitmap lacks, by position.
     segments: Vec<(SegmentMeta, Vec<(u32, Timestamp)>)>,
-    /// A leader of the same version number may be too old to send it.
+    /// The leader's memory limit for sizing segments. An older leader may not send it, even if it has the same version number.
     #[serde(default)]
     sizing: Option<Sizing>,
 }
 
-/// The result of a job, and the objects that it has written. They are deleted when this is dropped, which blocks, unless they were
-/// [handed over](JobOutput::hand_over).
+/// The result of a job, and the objects that it has written. Dropping this value deletes the objects, which blocks, unless they
+/// were [handed over](JobOutput::hand_over).
 #[derive(Debug)]
 pub struct JobOutput {
-    /// What the leader is to propose.
+    /// The publish that the leader should propose.
     pub publish: Result<Publish>,
     written: Vec<String>,
     env: Arc<StorageEnv>,
@@ -60,7 +60,7 @@ impl JobInputs {
         objects.map(|object| object.path.clone()).collect()
     }
 
-    /// Does the job and makes its objects durable. Blocks.
+    /// Runs the job and makes its objects durable. Blocks.
     pub fn run(self, env: &Arc<StorageEnv>, layout: &TableLayout, control: &JobControl) -> JobOutput {
         let JobInputs { shard, kind, as_of, segments, sizing } = self;
         let job = Job { kind, shard, input: JobInput::Segments(segments.iter().map(|it| it.0.id).collect()) };
@@ -78,7 +78,8 @@ impl JobOutput {
         JobOutput { publish, written, env: run.env.clone() }
     }
 
-    /// Writes the inserts of a transaction that runs on the leader as segments. The result [is an upload](Publish::is_upload). Blocks.
+    /// Writes the inserts of a transaction that runs on the leader as segments. The result [is an upload](Publish::is_upload).
+    /// Blocks.
     pub fn of_upload(
         env: &Arc<StorageEnv>,
         shard: ShardId,

@@ -1,4 +1,4 @@
-//! Doing a job: reads one version of the shard, makes objects durable, and says in a publish what they are.
+//! Runs a job: reads one version of the shard, writes durable objects, and describes them in a publish.
 
 mod inputs;
 mod outlines;
@@ -29,20 +29,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use texts::Reuse;
 
-/// What the rows of a new segment were in before.
+/// The source of a new segment's rows.
 #[derive(Clone, Copy)]
 enum Origin<'a> {
     Segments(&'a [&'a Sealed]),
     Memory,
 }
 
-/// A job on its way.
+/// The context of a running job.
 pub(crate) struct Run<'a> {
     pub(crate) env: &'a Arc<StorageEnv>,
     pub(crate) shard: ShardId,
     pub(crate) version: &'a Version,
     pub(crate) layout: &'a TableLayout,
-    /// Deletes up to here are seen by every reader.
+    /// Every reader sees the deletes up to this timestamp.
     pub(crate) as_of: Timestamp,
     pub(crate) control: &'a JobControl,
     /// Rows from different parents are written to different segments.
@@ -51,7 +51,7 @@ pub(crate) struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Does the work.
+    /// Runs a job and returns its publish.
     pub(crate) fn run(&self, job: &Job) -> Result<Publish> {
         let mut change = match (&job.kind, &job.input) {
             (JobKind::Flush, JobInput::Memtable) => self.flush(false)?,
@@ -80,7 +80,7 @@ impl Run<'_> {
             self.write(memtable.chunks().iter().cloned().map(Part::Memory).collect(), Reuse::Indexes)?;
         if with_graphs {
             match add.iter_mut().try_for_each(|meta| self.add_graphs(meta, Origin::Memory)) {
-                // Rows have to leave memory all the more.
+                // If memory is short, the flush is all the more urgent, so it continues without the graph.
                 Err(error) if error.state() == SqlState::OUT_OF_MEMORY => {
                     tracing::debug!(%error, "a segment gets its graph later");
                 }
@@ -98,8 +98,8 @@ impl Run<'_> {
         Ok(Change::Spill { txn, from, to: from + staged.chunks.len() as u64, add })
     }
 
-    /// Writes the rows as few segments. Rows that are newer than the layout get segments of their own, since a column that only they
-    /// have may have a missing value that it does not know.
+    /// Writes the rows as a small number of segments. Rows that are newer than the layout get segments of their own, because a
+    /// column that only they have may have a missing value that the layout lacks.
     fn write(&self, parts: Vec<Part>, reuse: Reuse) -> Result<Vec<SegmentMeta>> {
         let mut groups: BTreeMap<Vec<ColumnId>, Vec<Part>> = BTreeMap::new();
         for part in parts {
@@ -116,15 +116,15 @@ impl Run<'_> {
         Ok(written)
     }
 
-    /// Merges segments. If one of them has graphs the new one gets them before it takes their place: until then exact search
-    /// over all its rows would be slow.
+    /// Merges segments. If any input has graphs, the new segment gets its graphs before it replaces the inputs, because an exact
+    /// search over all its rows would be slow.
     fn compact(&self, inputs: &[&Sealed], anew: bool) -> Result<Change> {
         // A merge reads everything, which takes fewer requests in whole objects.
         for meta in inputs.iter().map(|sealed| sealed.meta()) {
             let mut read = meta.vectors.iter().map(|(_, object)| object).chain([&meta.data]);
             read.try_for_each(|object| self.env.objects.prefetch(object))?;
         }
-        // Only the rewrite of a whole shard can have more rows than a job can put in order at once.
+        // Only the rewrite of a whole shard can have more rows than a job can sort in one pass.
         let rows_max = if anew { Sizing::of(self.env).sorted_rows_max() } else { usize::MAX };
         let (mut add, mut parts, mut rows) = (Vec::new(), Vec::new(), 0);
         let reuse = if anew { Reuse::Nothing } else { Reuse::Indexes };
@@ -145,10 +145,10 @@ impl Run<'_> {
         Ok(Change::Merge { as_of: self.as_of, remove, add })
     }
 
-    /// The graphs that its rows had go on in the new one, the largest as it is.
+    /// Builds the graphs of a new segment. The earlier graphs of its rows are reused, and the largest of them is kept as it is.
     fn add_graphs(&self, meta: &mut SegmentMeta, origin: Origin<'_>) -> Result<()> {
         let sealed = Sealed::new(self.env, meta.clone(), Default::default());
-        // A piece that has got most of the long rows is split again first.
+        // A piece that received most of the long rows has to be split again before it is indexed.
         if self.sizing.needs_split(self.env, self.layout, &sealed) {
             return Ok(());
         }
@@ -195,7 +195,7 @@ impl Run<'_> {
             lookups.push(self.build_text_index(&sealed.segment, def, &[])?);
         }
         let remove = undeclared(self.layout, sealed);
-        // Cold lists and the replacements of graphs get a job of their own, so that they delay no index.
+        // Cold lists and the replacements of graphs get a job of their own, so that they do not delay any missing index.
         if add.is_empty() && lookups.is_empty() && remove.is_empty() {
             for index in wanted_cold_lists(self.layout, sealed) {
                 let only = self.indexed_rows(sealed, index)?;
@@ -212,7 +212,8 @@ impl Run<'_> {
         Ok(Change::Graphs { segment: sealed.meta().id, add, vectors, remove, lookups })
     }
 
-    /// Builds a segment's vector index. The segments in `earlier`, largest first, have graphs for the index over some of this segment's rows.
+    /// Builds a segment's vector index. The segments in `earlier`, largest first, have graphs for the index over some of this
+    /// segment's rows.
     fn build_index(
         &self,
         sealed: &Sealed,
@@ -252,7 +253,7 @@ impl Run<'_> {
     }
 }
 
-/// Declared graphs that a segment lacks and is large enough for.
+/// The declared vector indexes that a segment lacks and is large enough for.
 pub(crate) fn wanted_graphs<'a>(
     env: &StorageEnv,
     layout: &'a TableLayout,
@@ -263,7 +264,7 @@ pub(crate) fn wanted_graphs<'a>(
     let is_large = meta.rows as usize >= rows_min;
     let possible = |index: &VectorIndexDef| match &index.of {
         Indexed::Column { column, .. } => is_large && meta.vector_file(*column).is_some(),
-        // A few rows can hold enough vectors.
+        // A row holds a list of vectors, so even a few rows can have enough vectors for an index.
         Indexed::Computed(lists) if lists.form() == VectorForm::Several => {
             is_large || meta.data.bytes / (u64::from(lists.dim()) * 4) >= rows_min as u64
         }
@@ -274,8 +275,8 @@ pub(crate) fn wanted_graphs<'a>(
     layout.vector_indexes.iter().filter(lacks).collect()
 }
 
-/// The indexes whose graph in a segment is to be built again by this version. A graph that is only in a remote store is left alone,
-/// because no search uses it there.
+/// The indexes whose graph in a segment is to be built again by this version. A graph that is only in a remote store is left
+/// alone, because no search uses it there.
 pub(crate) fn outdated_graphs<'a>(
     env: &StorageEnv,
     layout: &'a TableLayout,
@@ -295,7 +296,7 @@ pub(crate) fn wanted_cold_lists<'a>(layout: &'a TableLayout, sealed: &Sealed) ->
     layout.vector_indexes.iter().filter(|index| sealed.segment.lacks_cold_lists(layout, index)).collect()
 }
 
-/// Files of declared indexes of values that a segment lacks and is large enough for.
+/// The files of declared value indexes that a segment lacks and is large enough for.
 pub(crate) fn wanted_lookups(
     env: &StorageEnv,
     layout: &TableLayout,
@@ -316,8 +317,8 @@ fn declared_lookups(layout: &TableLayout) -> impl Iterator<Item = (LookupDef, Lo
     })
 }
 
-/// Whether a segment lacks any file of an index that has a code. A publish replaces all such files, so they are built together. A gin index
-/// has one for each column, and the ordered index of a btree has the same code as the order of its first column.
+/// Whether a segment lacks any of an index's files with this code. A publish replaces all such files, so they are built together.
+/// A gin index has one for each column, and the ordered index of a btree has the same code as the order of its first column.
 fn lacks_files(layout: &TableLayout, meta: &SegmentMeta, id: IndexId, code: LookupCode) -> bool {
     let has_order = code == ORDERED.1 && layout.orders.iter().any(|def| def.file_id == id);
     has_order && meta.order(id).is_none()
@@ -325,7 +326,7 @@ fn lacks_files(layout: &TableLayout, meta: &SegmentMeta, id: IndexId, code: Look
             .any(|(def, own)| (def.id, own) == (id, code) && meta.lookup(id, def.column, code).is_none())
 }
 
-/// Declared indexes whose order a segment has no file for, and is large enough for.
+/// The declared ordered indexes that a segment has no file for and is large enough for.
 pub(crate) fn wanted_orders<'a>(
     env: &StorageEnv,
     layout: &'a TableLayout,
@@ -337,7 +338,7 @@ pub(crate) fn wanted_orders<'a>(
     layout.orders.iter().filter(lacks).collect()
 }
 
-/// Indexes that a segment has and nobody declares any more.
+/// The indexes that a segment has but the layout no longer declares.
 pub(crate) fn undeclared(layout: &TableLayout, sealed: &Sealed) -> Vec<IndexId> {
     let graphs = sealed.meta().graphs.iter();
     let gone = graphs.filter(|file| layout.vector_index(index_of_graph(file)).is_none()).map(|(id, _)| *id);
@@ -351,7 +352,7 @@ pub(crate) fn undeclared(layout: &TableLayout, sealed: &Sealed) -> Vec<IndexId> 
     gone.chain(lookups.filter(|id| !declares(id))).collect()
 }
 
-/// Not an error of anybody: another job was first.
+/// The error for a job whose input has disappeared. It indicates no fault: another job finished first.
 pub(crate) fn gone() -> Error {
     Error::internal("the input of the background job no longer exists")
 }

@@ -1,4 +1,5 @@
-//! The largest segment that is written. Its indexes must be built within the memory limit, also those that are only created later.
+//! Computes the maximum size of a new segment. Its indexes must be buildable within the memory limit, including indexes that are
+//! created later.
 
 use super::run::wanted_graphs;
 use crate::snapshot::part::Part;
@@ -11,15 +12,15 @@ use serde::{Deserialize, Serialize};
 
 /// The build of one vector index may take this percentage of the memory limit.
 const BUILD_PERCENT: usize = 40;
-/// A merge or the build of a btree index may take this share.
+/// A merge or the build of a btree index may take this share of the memory limit.
 const KEY_BUILD_SHARE: usize = 3;
 /// The bytes for each row that a merge or the build of a btree index needs.
 const KEY_BUILD_BYTES: usize = 64;
 /// The bytes for each row that the build of a graph needs besides its code, and those for each unit of the parameter `m`.
 const GRAPH_BUILD_BYTES: usize = 96;
 const LINK_BUILD_BYTES: usize = 14;
-/// The builds of sparse and MaxSim indexes grow with the values, whose size is unknown while a segment is only in a remote store. A row
-/// therefore counts as at least 170 elements of a sparse vector, and as this many vectors for MaxSim.
+/// The builds of sparse and MaxSim indexes grow with the values, whose size is unknown while a segment is only in a remote store.
+/// A row therefore counts as at least 170 elements of a sparse vector, and as this many vectors for MaxSim.
 const SPARSE_BUILD_BYTES: usize = 4096;
 const MAXSIM_VECTORS: usize = 64;
 /// The build of a sparse index takes this many times the bytes of the vectors.
@@ -30,9 +31,9 @@ const COMPRESSION: usize = 4;
 const STORED_LINK_BYTES: usize = 150;
 /// Smaller segments would cost searches more than they save.
 const ROWS_MIN: usize = 16_384;
-/// The rows that a job reads at once take up to this share of the memory limit.
+/// The rows that a job reads in one batch take up to this share of the memory limit.
 const READ_SHARE: usize = 64;
-/// Smaller reads would slow a job down, whatever the limit is.
+/// Smaller reads would slow a job down, so this minimum applies regardless of the memory limit.
 const READ_BYTES_MIN: usize = 256 << 10;
 
 /// Merges stop at this size, so that a rewrite or a download of one segment stays a short job.
@@ -55,7 +56,7 @@ fn node_build_bytes(layout: &TableLayout, dim: usize) -> usize {
     dim.next_multiple_of(64) + links + GRAPH_BUILD_BYTES
 }
 
-/// The bytes for each row that the largest build of an index over such rows needs.
+/// The memory per row that the largest index build for this layout needs.
 pub(crate) fn build_row_bytes(layout: &TableLayout) -> usize {
     let graph = |dim| node_build_bytes(layout, dim);
     let computed = layout.vector_indexes.iter().filter_map(|index| {
@@ -87,13 +88,13 @@ fn list_build_bytes(
     }
 }
 
-/// `None` if the segment is only in a remote store.
+/// The approximate size of some columns of a segment. Returns `None` if the segment has no local copy.
 fn column_bytes(sealed: &Sealed, columns: &[ColumnId]) -> Option<usize> {
     let stored = columns.iter().filter(|id| sealed.meta().columns.contains(id));
     stored.map(|id| Some(sealed.segment.value_bytes(*id)? * sealed.meta().rows as usize)).sum()
 }
 
-/// About the bytes of the values in the file of a sparse or MaxSim index.
+/// The approximate size of the values in the file of a sparse or MaxSim index.
 fn indexed_bytes(index: &VectorIndexDef, file_bytes: usize) -> usize {
     match &index.of {
         Indexed::Computed(lists) if lists.form() == VectorForm::Several => {
@@ -120,8 +121,8 @@ pub(crate) fn lists_build_bytes(layout: &TableLayout, sealed: &Sealed, rows: u64
     layout.vector_indexes.iter().map(of_index).max().unwrap_or(0) / meta.rows.max(1) as usize * rows as usize
 }
 
-/// The memory limit by which segments are sized. A job uses the leader's wherever it runs, because the leader would otherwise split or
-/// merge its output again and again.
+/// The memory limit by which segments are sized. A job uses the leader's wherever it runs, because the leader would otherwise
+/// split or merge its output again and again.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Sizing {
     limit_bytes: usize,
@@ -137,7 +138,7 @@ impl Sizing {
         (self.limit_bytes / 100 * BUILD_PERCENT).max(1)
     }
 
-    /// The most rows of a new segment.
+    /// The maximum number of rows in a new segment.
     pub(crate) fn segment_rows_max(self, env: &StorageEnv, layout: &TableLayout) -> usize {
         (self.build_bytes_max() / build_row_bytes(layout))
             .min(self.sorted_rows_max())
@@ -145,12 +146,13 @@ impl Sizing {
             .min(env.options.segment_rows_max)
     }
 
-    /// The most rows that a job puts in order at once.
+    /// The maximum number of rows that a job sorts in one pass.
     pub(crate) fn sorted_rows_max(self) -> usize {
         (self.limit_bytes / KEY_BUILD_SHARE / KEY_BUILD_BYTES).max(ROWS_MIN)
     }
 
-    /// The most rows of some parts for which the sparse and MaxSim indexes can be built, judged by their average size.
+    /// The maximum number of rows of `parts` for which the sparse and MaxSim indexes can be built, estimated from their average
+    /// size.
     pub(crate) fn list_rows_max(self, layout: &TableLayout, parts: &[Part]) -> usize {
         let bytes_of = |columns: &[ColumnId]| {
             let row_bytes = |part: &Part| columns.iter().map(|id| part.value_bytes(*id)).sum::<usize>();
@@ -161,8 +163,8 @@ impl Sizing {
         rows.div_ceil(bytes.unwrap_or(0).div_ceil(self.build_bytes_max()).max(1))
     }
 
-    /// Whether a segment needs a vector index, and is over a quarter too large for the build. It may be older than the index, or an
-    /// earlier release or a node with more memory may have made it.
+    /// Whether a segment needs a vector index but is more than 25 % too large for the build. The segment may be older than the
+    /// index, or may have been written by an earlier release or by a node with more memory.
     pub(crate) fn needs_split(self, env: &StorageEnv, layout: &TableLayout, sealed: &Sealed) -> bool {
         let rows = sealed.meta().rows as usize;
         wanted_graphs(env, layout, sealed).into_iter().any(|index| {
@@ -174,7 +176,8 @@ impl Sizing {
     }
 }
 
-/// The most rows that a job reads at once, if they have `stored_bytes` on average. A vector takes its full width even if it is NULL.
+/// The maximum number of rows that a job reads in one batch, if their average size is `stored_bytes`. A vector takes its full
+/// width even if it is NULL.
 pub(crate) fn read_rows_max(env: &StorageEnv, layout: &TableLayout, stored_bytes: usize) -> usize {
     let row_bytes = stored_bytes.max(vector_dimensions(layout).sum::<usize>() * size_of::<f32>());
     let bytes = (env.memory.limit_bytes() / READ_SHARE).max(READ_BYTES_MIN);

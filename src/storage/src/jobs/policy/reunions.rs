@@ -1,4 +1,5 @@
-//! Chooses the merges that bring updated rows back into the graph of the segment that they have left. See [`crate::jobs::lineage`].
+//! Chooses the merges that bring updated rows back into the graph of the segment that they have left. See
+//! [`crate::jobs::lineage`].
 
 use super::{Pace, Policy};
 use crate::jobs::lineage::Lineage;
@@ -7,10 +8,11 @@ use crate::jobs::segment_size::{SEGMENT_BYTES_MAX, Sizing, lists_build_bytes};
 use crate::version::sealed::Sealed;
 use quiver_base::SegmentId;
 
-/// A merge waits up to this many times `settle_after` for the readers of the old versions, which it would have to copy otherwise.
+/// A merge waits up to this many times `settle_after` for the readers of the old versions to finish, because it would otherwise
+/// have to copy those versions.
 const READERS_PATIENCE: u32 = 3;
 
-/// A segment with a graph, and the segments without one that hold new versions of many of its rows.
+/// A planned merge of a segment that has a graph with the unindexed segments that hold new versions of many of its rows.
 #[derive(Debug)]
 pub(crate) struct Reunion {
     pub(super) segments: Vec<SegmentId>,
@@ -19,7 +21,7 @@ pub(crate) struct Reunion {
 }
 
 impl Policy<'_> {
-    /// Finds all such merges, and lets the lineage forget what can no longer lead to one.
+    /// Finds all such merges, and removes the entries of the lineage that can no longer lead to one.
     pub(crate) fn find_reunions(&self, lineage: &mut Lineage) -> Vec<Reunion> {
         if lineage.is_empty() {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Opens the input segments of a job so that no damaged byte gets a new checksum.
+//! Opens and verifies the input segments of a job, so that damaged bytes are never written out again under a new checksum.
 
 use super::Run;
 use crate::objects::CopyState;
@@ -6,8 +6,8 @@ use crate::version::sealed::Sealed;
 use quiver_base::{Error, Result, SegmentId};
 
 impl Run<'_> {
-    /// Runs `work` on segments whose files are verified before and after it. The segments are opened anew, because the values that queries
-    /// have decoded may come from a damaged file that has left the cache since.
+    /// Runs `work` on segments whose files are verified before and after it. The segments are opened anew, because the values
+    /// that queries have decoded may come from a damaged file that has left the cache since.
     pub(super) fn with_verified_inputs<T>(
         &self,
         segments: &[SegmentId],

@@ -16,7 +16,7 @@ use quiver_index::{BuildControl, Mapped, MaxSimIndex, SparseIndex};
 const RANGED_BYTES_MIN: u64 = 256 << 10;
 
 impl Run<'_> {
-    /// Adds the outlines of a change's new files to it.
+    /// Writes the outlines of a change's new files, and adds them to the change.
     pub(super) fn add_outlines(&self, change: &mut Change) -> Result<()> {
         match change {
             _ if self.env.objects.is_local() => Ok(()),

@@ -1,4 +1,4 @@
-//! The BM25 indexes that a job builds. A new segment gets them before it is published, so that no search has to tokenize its rows.
+//! Builds BM25 indexes during a job. A new segment gets them before it is published, so that no search has to tokenize its rows.
 
 use super::Run;
 use crate::indexes::text_index::Reused;
@@ -10,10 +10,10 @@ use quiver_index::bm25::NO_ROW;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// What the BM25 indexes of a new segment take from the parts that its rows come from.
+/// Whether the BM25 indexes of a new segment reuse the indexes of its input parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reuse {
-    /// The postings of all rows that an index has.
+    /// Reuses the postings of all rows that are already indexed.
     Indexes,
     /// All texts are tokenized again.
     Nothing,
@@ -25,8 +25,8 @@ pub(crate) fn wanted_texts<'a>(layout: &'a TableLayout, segment: &Segment) -> Ve
 }
 
 impl Run<'_> {
-    /// Adds the files to a segment that has just been written. If a build fails, the segment goes without that file, because rows have to
-    /// leave memory in any case. A later job tries again.
+    /// Adds the BM25 files to a newly written segment. If a build fails, the segment is published without that file, because its
+    /// rows have to leave memory in any case. A later job tries again.
     pub(super) fn add_text_indexes(&self, meta: &mut SegmentMeta, origins: &[Part]) -> Result<()> {
         if self.layout.text_indexes.is_empty() {
             return Ok(());
@@ -46,7 +46,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Writes a segment's file. `origins` are parts that had some of its rows, and whose indexes are reused.
+    /// Writes a segment's BM25 file. `origins` are the parts from which its rows came, and their indexes are reused.
     pub(super) fn build_text_index(
         &self,
         segment: &Segment,
