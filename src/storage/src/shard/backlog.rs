@@ -1,4 +1,4 @@
-//! What a scheduler asks a shard: whether it can still need background work, and how much memory that work takes.
+//! Tells the scheduler whether a shard can still need background work, and how much memory that work takes.
 
 use super::Shard;
 use crate::jobs::job::{Job, JobInput, JobKind};
@@ -8,13 +8,14 @@ use crate::{StorageEnv, TableLayout};
 use quiver_base::{Timestamp, TxnId};
 use std::time::{Duration, Instant};
 
-/// After a start, a remote store is left to statements for this long before each shard's objects are listed.
+/// After a start, listings for garbage collection wait this long, so that statements have the remote store to themselves.
 const FIRST_SWEEP_DELAY: Duration = Duration::from_secs(10);
 /// A transaction's staged rows may take this share of the memory limit before it has to wait for their spill.
 const STAGED_SHARE: usize = 8;
 
 impl StorageEnv {
-    /// The time until which a process that has just started lists no remote store for garbage; `None` if it may do so now.
+    /// The time until which a newly started process postpones listing a remote store for garbage. Returns `None` if it may list
+    /// now.
     pub fn listings_deferred_until(&self) -> Option<Instant> {
         Some(self.started + FIRST_SWEEP_DELAY).filter(|at| !self.objects.is_local() && Instant::now() < *at)
     }
@@ -30,8 +31,8 @@ impl Shard {
             && version.memtable.bytes() < options.memtable_bytes_max
     }
 
-    /// Whether neither the passing of time nor the end of a read changes what [`Shard::pending_work`] finds: nothing was written for a while, and
-    /// every reader sees all deletes.
+    /// Whether the result of [`Shard::pending_work`] can no longer change as time passes or reads end. That is so if nothing has
+    /// been written for a while, and every reader sees all deletes.
     pub fn is_at_rest(&self, oldest_read_ts: Timestamp) -> bool {
         let version = self.version();
         let in_memory = version.memtable.chunks().iter().map(|entry| &entry.deletes);
@@ -47,8 +48,8 @@ impl Shard {
         self.version().staged.get(&txn).is_some_and(|staged| staged.bytes() >= bytes_max)
     }
 
-    /// The spill of the transaction with the most staged rows in memory, unless that spill is running. A single row is left alone,
-    /// because an import or an upload is about to replace it with a segment.
+    /// The spill of the transaction with the most staged rows in memory, unless that spill is running. A single row is left
+    /// alone, because an import or an upload is about to replace it with a segment.
     pub fn largest_spill(&self, running: &[Job]) -> Option<Job> {
         let version = self.version();
         let several = version
@@ -73,7 +74,7 @@ impl Shard {
             (rows * build_row_bytes(layout)).max(lists_build_bytes(layout, sealed, rows as u64))
         });
         let bytes: usize = needed.sum();
-        // Within a third of the limit, a build may hold a second code of each row.
+        // A build may hold a second code for each row, if it then stays within a third of the memory limit.
         bytes.max((2 * bytes).min(self.env.memory.limit_bytes() / 3))
     }
 

@@ -1,4 +1,4 @@
-//! Makes a shard from another one as it was at a timestamp. The two share their objects, and the buffers of their rows in memory.
+//! Clones a shard as it was at a timestamp. The two shards share their objects, and the buffers of their rows in memory.
 
 use super::Shard;
 use crate::chunk::{Born, Chunk};
@@ -23,23 +23,23 @@ pub struct CloneSource {
     pub shard: ShardId,
     /// The clone has the commits up to this timestamp.
     pub as_of: Timestamp,
-    /// It also has the rows and deletes that this transaction has staged.
+    /// The clone also has the rows and deletes that this transaction has staged.
     pub staged: Option<TxnId>,
-    /// The clone's id for each index. It does not get the files of other indexes.
+    /// Maps each index id to the clone's id for it. The clone does not get the files of indexes that are not listed.
     pub indexes: BTreeMap<IndexId, IndexId>,
-    /// The clone's id for each column under which a manifest lists index files. Those of computed columns differ.
+    /// Maps each column id under which a manifest lists index files to the clone's id for it. The ids of computed columns differ.
     pub columns: BTreeMap<ColumnId, ColumnId>,
 }
 
 impl CloneSource {
-    /// Versioned bytes for the log.
+    /// Encodes the source in a versioned format for the log.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = FORMAT.start();
         rmp_serde::encode::write(&mut out, self).expect("plain data, written to memory");
         FORMAT.finish(out)
     }
 
-    /// Reads them back.
+    /// Decodes the bytes that `encode` has produced.
     pub fn decode(bytes: &[u8]) -> Result<CloneSource> {
         rmp_serde::from_slice(FORMAT.open(bytes)?.rest())
             .map_err(|cause| Error::corrupt(format!("clone source: {cause}")))
@@ -67,7 +67,7 @@ impl CloneSource {
             .iter()
             .filter_map(|(id, of, code, file)| Some((index(id)?, column(of)?, *code, file.clone())));
         SegmentMeta {
-            // Query nodes tell the entries of different tables apart by their ids.
+            // The clone needs a new segment id, because query nodes distinguish the segments of different tables by their ids.
             id: SegmentId(xxh3_64_with_seed(&meta.id.0.to_le_bytes(), clone.0) >> 1),
             rows: meta.rows,
             columns: meta.columns.clone(),
@@ -128,8 +128,8 @@ fn rows_until(chunk: &Chunk, ts: Timestamp, clone: &Version) -> Chunk {
 }
 
 impl Shard {
-    /// A clone of this shard. It is made in memory, so a segment with rows from both sides of the timestamp comes whole. The caller has
-    /// to delete its [later rows](Shard::later_rows).
+    /// Clones this shard without any I/O. A segment that has rows from both before and after the timestamp is therefore included
+    /// whole, and the caller has to delete its [later rows](Shard::later_rows).
     pub fn clone_as(&self, id: ShardId, source: &CloneSource) -> Arc<Shard> {
         Shard::of(id, self.env.clone(), source.version(id, &self.version(), &self.env))
     }

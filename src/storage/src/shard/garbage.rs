@@ -25,18 +25,19 @@ impl Shard {
         }
     }
 
-    /// Deletes objects that neither the manifest nor a live snapshot names. Returns how many. Call it when the log has been
-    /// replayed: before that the manifest is of the past.
+    /// Deletes the objects that neither the manifest nor a live snapshot references, and returns their number. Call this only
+    /// after the log has been replayed, because the manifest is outdated until then.
     ///
-    /// `confirm` fails if another node may lead. It is asked after it is known what could go and before anything does: whatever a successor
-    /// needs was written or let go of later, so it is not among that.
+    /// `confirm` must fail if another node may be the leader. It is called after the candidates have been determined and before
+    /// any is deleted. Any object that a new leader needs was written or released after that, so it is not among the candidates.
     pub fn collect_garbage(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
         let collected = self.collect_retired(confirm);
         let Some(_alone) = self.writing_objects.try_write() else { return collected };
         Ok(collected? + self.sweep(confirm)?)
     }
 
-    /// Deletes only what has left the manifest since this process began: on a node that follows, and has objects of its own.
+    /// Deletes only the objects that have left the manifest since this process started. A follower uses this if it has its own
+    /// copies of the objects.
     pub fn collect_retired(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
         let _collecting = self.collecting.lock();
         let mut retired = std::mem::take(&mut self.local.lock().retired);
@@ -47,8 +48,8 @@ impl Shard {
         collected
     }
 
-    /// Another node leads and deletes objects in the store that both use. Once this one leads it looks for what is left. The cache makes room for
-    /// others.
+    /// Leaves garbage collection to the leader, which deletes objects in the shared store. Retired objects are only evicted from
+    /// this node's cache. If this node becomes the leader, it sweeps the store for leftovers.
     pub fn leave_garbage(&self) {
         let retired = {
             let mut local = self.local.lock();
@@ -61,7 +62,7 @@ impl Shard {
         gc::evict(&self.env, gone);
     }
 
-    /// Evicts all objects of a dropped shard from the cache, and leaves their deletion from the shared store to the node that leads.
+    /// Evicts all objects of a dropped shard from the cache, and leaves their deletion from the shared store to the leader.
     pub fn leave(&self) {
         gc::evict(&self.env, gc::named(&self.version()).into_iter().collect());
         self.leave_garbage();
@@ -72,10 +73,10 @@ impl Shard {
         !self.local.lock().retired.is_empty()
     }
 
-    /// Paths of objects that this process needs: what the manifest names, what left it and may still be read, and what jobs have made whose publish is
-    /// on its way.
+    /// The paths of the objects that this process needs: those in the manifest, those that have left it but may still be read,
+    /// and those of finished jobs that are not published yet.
     pub fn needed_objects(&self) -> HashSet<String> {
-        // One after the other would miss what is published in between.
+        // The lock is held throughout, because separate reads would miss an object that is published between them.
         let local = self.local.lock();
         let mut needed = gc::named(&self.version());
         needed.extend(local.retired.iter().flat_map(Retired::paths));
@@ -84,7 +85,8 @@ impl Shard {
         needed
     }
 
-    /// The caller sees to it that no job runs.
+    /// Lists the shard's objects in the store, and deletes those that nothing references. The caller must ensure that no job is
+    /// running.
     fn sweep(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
         let is_due = |local: &Local| local.to_sweep && local.unpublished.is_empty();
         if !is_due(&self.local.lock()) {
@@ -107,12 +109,13 @@ impl Shard {
         swept
     }
 
-    /// Deletes the objects of a dropped shard that no other shard needs. Waits for jobs that run; none starts after it.
+    /// Deletes the objects of a dropped shard that no other shard needs. Waits for running jobs, and prevents new ones from
+    /// starting.
     pub fn destroy(&self) -> Result<()> {
         self.local.lock().destroyed = true;
         let _alone = self.writing_objects.write();
         let mut paths = self.needed_objects();
-        // The manifest would pin its own objects.
+        // Clear the manifest first, because it would otherwise pin its own objects.
         self.change(|version| *version = Version { horizon: Timestamp::MAX, ..Version::default() });
         paths.extend(self.env.objects.list(&gc::prefix(self.id))?.into_iter().map(|object| object.path));
         gc::delete(&self.env, paths.into_iter().collect()).map(drop)

@@ -1,4 +1,4 @@
-//! Writes the rows of an import as segments, without their having been in the log.
+//! Writes the rows of an import directly as segments, bypassing the log.
 
 use super::Shard;
 use crate::chunk::{Born, Chunk};
@@ -12,12 +12,12 @@ use quiver_base::{Error, Result, SqlState, Timestamp, TxnId};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long an upload waits for a sweep, which lasts as long as the object store hangs.
+/// The longest time that an upload waits for a sweep. A sweep can last as long as the object store hangs.
 const SWEEP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Shard {
-    /// Writes the rows that `txn` has staged in memory together with the inserts of `imported`. The result is an ordinary spill, so
-    /// its segments stay invisible to others until the transaction commits. Blocks.
+    /// Writes the rows that `txn` has staged in memory together with the inserts of `imported`. The result is an ordinary spill,
+    /// so its segments stay invisible to others until the transaction commits. Blocks.
     pub fn import(
         &self,
         txn: TxnId,
@@ -44,8 +44,9 @@ impl Shard {
         self.spill_with(txn, imported, layout, control, |_| Ok(Staged::default()))
     }
 
-    /// Has another process [upload](crate::JobOutput::of_upload) `bytes` of rows for a transaction that has staged some. The objects
-    /// that `upload` writes are not deleted until it returns, nor later until its result is published or abandoned. Blocks.
+    /// Has another process [upload](crate::JobOutput::of_upload) `bytes` of rows for a transaction that has already staged rows.
+    /// The objects that `upload` writes are protected from deletion while it runs, and then until its result is published or
+    /// abandoned. Blocks.
     pub fn import_elsewhere(
         &self,
         txn: TxnId,
@@ -67,8 +68,8 @@ impl Shard {
         })
     }
 
-    /// Lets the result of [`Shard::import_early`] take the place of the row that its transaction has just staged. Returns false if that is
-    /// not the transaction's only batch in memory. Does not block.
+    /// Lets the result of [`Shard::import_early`] take the place of the row that its transaction has just staged. Returns false
+    /// if that is not the transaction's only batch in memory. Does not block.
     pub fn replace_staged_row(&self, publish: &mut Publish) -> bool {
         let mut local = self.local.lock();
         let Some(own) = local.unpublished.iter_mut().find(|own| **own == *publish) else { return false };

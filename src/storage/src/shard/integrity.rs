@@ -15,8 +15,8 @@ pub struct Findings {
 }
 
 impl Shard {
-    /// Checks this node's copy of every live object, and downloads and checks those objects of a remote store that `is_downloaded` selects.
-    /// `pace` is told how many bytes were read, and may wait or end the work with an error. Blocks.
+    /// Checks this node's copy of every live object, and downloads and checks those objects of a remote store that
+    /// `is_downloaded` selects. `pace` receives the number of bytes read, and may wait or end the check with an error. Blocks.
     pub fn check_objects(
         &self,
         findings: &mut Findings,
@@ -25,7 +25,7 @@ impl Shard {
     ) -> Result<()> {
         let ids: Vec<SegmentId> = self.version().all_segments().map(|sealed| sealed.meta().id).collect();
         for id in ids {
-            // Only one segment is pinned at a time, so that a slow check does not keep the inputs of merges.
+            // Only one segment is pinned at a time, so that a slow check does not delay the deletion of merged segments.
             let Some(sealed) = self.version().segment(id).cloned() else { continue };
             for object in sealed.meta().objects() {
                 let mut bytes = if self.env.objects.is_at_hand(&object.path) { object.bytes } else { 0 };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// The size of some objects.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoredBytes {
-    /// The bytes of all of them.
+    /// The total size in bytes.
     pub total: u64,
     /// The bytes that can be read without a request to a remote store.
     pub cached: u64,
@@ -62,8 +62,8 @@ impl Shard {
 }
 
 impl Snapshot {
-    /// Whether an exact search would find all of its vectors on this node. They are those of `index` if that has its own, and otherwise
-    /// those of `column`.
+    /// Whether an exact search would find all of its vectors on this node. They are those of `index` if that has its own, and
+    /// otherwise those of `column`.
     pub fn has_vectors_at_hand(&self, column: ColumnId, index: IndexId) -> bool {
         self.parts().iter().all(|part| match part {
             Part::Memory(_) => true,

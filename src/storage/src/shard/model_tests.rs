@@ -1,4 +1,5 @@
-//! Random histories against a plain map and brute force: what a shard answers never depends on where its rows are.
+//! Compares random histories with a plain map and brute-force search. A shard's results must not depend on where its rows are
+//! stored.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -34,7 +35,7 @@ struct Life {
 
 type Rows = BTreeMap<u64, Life>;
 
-/// What a snapshot should show: rows by id.
+/// The rows that a snapshot should show, by id.
 type View = BTreeMap<u64, Row>;
 
 struct World {
@@ -50,12 +51,12 @@ struct World {
     now: u64,
     next_row: u64,
     next_txn: u64,
-    /// Jobs have been told that nobody reads below it.
+    /// Jobs have been told that no reader uses an earlier timestamp than this.
     floor: u64,
     done: BTreeMap<&'static str, u64>,
 }
 
-/// The file system without waiting for disks: nothing here loses power.
+/// A file layer that skips syncs, because these tests simulate no power cut.
 #[derive(Debug)]
 struct NoSync;
 
@@ -108,7 +109,7 @@ fn env_at(dir: &Path, settle_after: Duration) -> Arc<StorageEnv> {
 
 impl World {
     fn new(seed: u64, dir: &Path) -> World {
-        // Settled, or as rows trickle in.
+        // Half of the seeds run with a settled shard, and the other half with rows that trickle in.
         let settle_after = if seed.is_multiple_of(2) { Duration::ZERO } else { Duration::from_secs(3600) };
         let env = env_at(dir, settle_after);
         World {
@@ -173,7 +174,7 @@ impl World {
             .collect()
     }
 
-    /// Rows that are alive and that no open transaction ends.
+    /// Chooses some live rows that no open transaction has deleted.
     fn some_live(&mut self, max: usize) -> Vec<u64> {
         let locked: HashSet<u64> = self.staged.values().flat_map(|(_, deletes)| deletes.clone()).collect();
         let live = self.committed.values().filter(|life| life.died == u64::MAX);
@@ -249,7 +250,7 @@ impl World {
         }
         let oldest = self.oldest_read();
         let running: Vec<Job> = self.in_flight.iter().map(|(job, _)| job.clone()).collect();
-        // A job that runs already may run once more after a change of leader: one of the two comes too late.
+        // A running job may be started again after a change of leader. One of the two results is then stale.
         let again = running.choose(&mut self.rng).filter(|_| self.rng.random_ratio(1, 3)).cloned();
         let job = again.or_else(|| match self.rng.random_range(0..11) {
             0 => self.leader.flush_job(),
@@ -471,7 +472,7 @@ impl World {
             *[Metric::L2, Metric::InnerProduct, Metric::Cosine, Metric::L1].choose(&mut self.rng).unwrap();
         let query: Vec<f32> = (0..DIM).map(|_| self.rng.random_range(0.0..300.0)).collect();
         let (k, exact) = (self.rng.random_range(1..30), self.rng.random());
-        // An index over some rows may be used only with a filter that implies its own.
+        // A partial index may be used only with a filter that implies the index's predicate.
         let index = self.layout.vector_indexes.last().filter(|index| {
             metric == index.metric && !matches!(&index.of, Indexed::Column { rows: Some(_), .. })
         });

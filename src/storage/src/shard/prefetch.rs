@@ -1,7 +1,7 @@
 //! Decides when a follower downloads the objects of a shard from a remote store.
 //!
-//! During a load, a row passes through several segments, each of which is soon merged away. A follower that serves no reads of the shard
-//! keeps its copy only for a failover, so it waits until the merges have ended.
+//! During a load, a row passes through several segments, each of which is soon merged away. A follower that serves no reads of
+//! the shard keeps its copy only for a failover, so it waits until the merges have ended.
 
 use super::Shard;
 use crate::objects::ObjectRef;
@@ -10,7 +10,8 @@ use quiver_base::Result;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The follower waits a second after the newest segment for each of these bytes that it lacks, since a larger merge takes longer.
+/// After the newest segment has appeared, the follower waits one second for this many missing bytes, since a larger merge takes
+/// longer.
 const BYTES_PER_SECOND_OF_WAIT: f64 = 16e6;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// A segment that has lasted this long is downloaded even if the load goes on.
@@ -19,13 +20,14 @@ const LASTING_AGE: Duration = Duration::from_secs(120);
 impl Shard {
     /// Notes that a statement reads the shard on this node.
     pub fn note_read(&self) {
-        // A store would take the cache line from all other readers.
+        // An unconditional store would take the cache line away from all other readers.
         if !self.is_read.load(Ordering::Relaxed) {
             self.is_read.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Downloads the objects that searches read, as far as the cache has room. Returns false if it has left some for a later call.
+    /// Downloads the objects that searches read, as far as the cache has room. Returns false if it has left some for a later
+    /// call.
     pub fn prefetch_searched(&self) -> Result<bool> {
         let version = self.version();
         let missing = |sealed: &Sealed| -> u64 {
@@ -50,7 +52,7 @@ impl Shard {
     }
 }
 
-/// How long a shard must have had no new segment before so many bytes of it are downloaded.
+/// How long a shard must have had no new segment before `missing_bytes` of it are downloaded.
 fn wait_for(missing_bytes: u64) -> Duration {
     Duration::from_secs_f64(missing_bytes as f64 / BYTES_PER_SECOND_OF_WAIT).min(WAIT_MAX)
 }

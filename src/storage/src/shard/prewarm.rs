@@ -1,4 +1,5 @@
-//! Prepares the objects of a shard before queries need them: downloads them on request, and verifies the files of new vector indexes.
+//! Prepares the objects of a shard before queries need them: downloads them on request, and verifies the files of new vector
+//! indexes.
 
 use crate::jobs::publish::Change;
 use crate::objects::ObjectRef;
@@ -9,8 +10,8 @@ use quiver_base::{IndexId, Result, SqlState};
 const SLOW_TO_VERIFY_BYTES: u64 = 16 << 20;
 
 impl Shard {
-    /// Verifies the large local files that searches will use once a merge or an index build is published. Otherwise all searches of the
-    /// shard would wait for that, and the files might have left the page cache by then. Blocks.
+    /// Verifies the large local files that searches will use once a merge or an index build is published. Otherwise all searches
+    /// of the shard would wait for that, and the files might have left the page cache by then. Blocks.
     pub fn verify_searched_files(&self, publish: &Publish) -> Result<()> {
         let searched: Vec<&ObjectRef> = match &publish.change {
             Change::Merge { add, .. } => add
@@ -21,7 +22,7 @@ impl Shard {
             Change::Graphs { add, vectors, .. } => {
                 add.iter().chain(vectors).map(|(_, object)| object).collect()
             }
-            // These free memory, and must not be delayed.
+            // These jobs free memory, and must not be delayed.
             Change::Flush { .. } | Change::Spill { .. } | Change::Deletes { .. } => Vec::new(),
         };
         let objects = &self.env.objects;
@@ -30,8 +31,8 @@ impl Shard {
         slow.try_for_each(|object| objects.map(object).map(drop))
     }
 
-    /// Downloads all objects, or those that one index needs. `loaded` counts the bytes that the same request has in the cache
-    /// already. An object that would displace them is skipped. Blocks.
+    /// Downloads all objects, or those that one index needs. `loaded` counts the bytes that the same request has already cached.
+    /// An object that would evict them is skipped. Blocks.
     pub fn prewarm(&self, index: Option<IndexId>, loaded: &mut u64) -> Result<()> {
         for sealed in &self.version().segments {
             let objects = &sealed.segment.env().objects;
@@ -59,7 +60,7 @@ impl Shard {
 fn objects_of(meta: &SegmentMeta, index: Option<IndexId>) -> Vec<&ObjectRef> {
     let Some(index) = index else { return meta.objects().collect() };
     let own = meta.index_objects().filter(|(id, _)| *id == index).map(|(_, object)| object);
-    // A vector index without a copy of the vectors is of no use without the table's.
+    // A vector index without its own copy of the vectors also needs the table's vectors.
     let needs_vectors = meta.graph(index).is_some() && meta.index_vector_file(index).is_none();
     own.chain(meta.vector_objects().filter(|_| needs_vectors)).collect()
 }

@@ -1,4 +1,5 @@
-//! Writes to the shard of a temporary table. Its rows stay in memory or in mapped files. Only one session reads them, so it keeps no history.
+//! Writes to the shard of a temporary table. Its rows stay in memory or in mapped files. Only one session reads them, so it keeps
+//! no history.
 
 use super::Shard;
 use crate::chunk::{Born, Chunk};
@@ -22,25 +23,27 @@ pub struct TemporaryStore<'a> {
 }
 
 impl Shard {
-    /// An empty shard of which background maintenance is not told.
+    /// Creates an empty shard that is not registered for background maintenance.
     pub fn temporary(id: ShardId, env: Arc<StorageEnv>) -> Arc<Shard> {
         Shard::of(id, env, Version::default())
     }
 
-    /// Makes a write visible to every later snapshot, whatever its timestamp. Returns the bytes of all rows that are then in memory.
+    /// Makes a write visible to every later snapshot, whatever its timestamp. Returns the bytes of all rows that are then in
+    /// memory.
     pub fn commit_temporary(&self, write: ShardWrite, store: TemporaryStore<'_>) -> usize {
         self.change(|version| {
             for rows in write.inserts {
                 version.memtable.append(store.chunk(rows), store.memory);
             }
             write.deletes.iter().for_each(|row| version.delete(*row, Timestamp::ZERO));
-            // No flush ever removes the dead rows. They are dropped once they outnumber the others, which costs a constant per delete.
+            // No flush ever removes the dead rows. They are dropped once they outnumber the live rows, which takes amortized
+            // constant time per delete.
             if version.tombstones.len() * 2 > version.memtable.rows()
                 && let Ok(memtable) = store.live_rows(version)
             {
                 *version = Version { memtable, ..Version::default() };
             }
-            // Rows for which the disk has no room stay in memory, whose limit then refuses further ones.
+            // If the disk has no room, the rows stay in memory, and the memory limit then refuses further rows.
             drop(store.map_if_large(&mut version.memtable));
             version.memtable.chunks().iter().map(|it| it.chunk.resident_bytes()).sum()
         })

@@ -1,4 +1,4 @@
-//! The shard's door, by example. The model test covers what follows from many steps.
+//! Example-based tests of the shard's interface. The model test covers long sequences of steps.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -209,7 +209,8 @@ fn layout_with_graph() -> TableLayout {
     TableLayout { vector_indexes: vec![index], ..layout() }
 }
 
-/// Codes are of rows in memory and of segments that wait for their graph, as far as there is memory for them, and change no answer.
+/// Rows in memory and segments that wait for their graph get quantized codes, as far as memory allows. The codes change no
+/// result.
 #[test]
 fn rows_without_their_index_are_looked_through_by_codes() {
     for memory in [MemoryBudget::unlimited(), MemoryBudget::new(4 << 10)] {
@@ -224,7 +225,7 @@ fn rows_without_their_index_are_looked_through_by_codes() {
                 (0..8).map(|row| batch * 8 + row).map(|id| Row::new(id + 1, id as i64)).collect();
             shard.commit(Timestamp(batch + 1), insert(&list), None);
             if batch == 3 {
-                // Some chunks have codes when they are joined with others, and some have not.
+                // Some chunks have codes when they are joined with others, and some do not.
                 shard.snapshot(Timestamp(4), None).search(&layout, &l2(&[9.0; 4], 3)).unwrap();
             }
         }
@@ -259,7 +260,7 @@ fn rows_without_their_index_are_looked_through_by_codes() {
     }
 }
 
-/// Whoever adds rows to what is searched makes their codes, with a single row between that has none, too.
+/// Once a search has made codes, writers make the codes of the rows that they add, even after a single row that got none.
 #[test]
 fn rows_that_come_to_coded_ones_have_codes() {
     let shard = Shard::new(ShardId(1), env());
@@ -404,7 +405,8 @@ fn rows_that_trickle_in_are_indexed_as_they_come() {
     assert_eq!(pending(usize::MAX, 20, &[]), [JobKind::Flush, JobKind::BuildIndex]);
     assert_eq!(pending(usize::MAX, 1, &[]), [JobKind::Link], "too few to be worth a segment");
     assert_eq!(pending(0, 20, &[]), [], "too fast to be indexed in small pieces");
-    // A segment gets its graph before it is merged, and whether or not it can be. Few rows become one segment whatever the sizes.
+    // A segment gets its graph before it is merged, whether or not it can be merged. Small segments are merged regardless of
+    // their size ratio.
     let (flushed, merged) = ([JobKind::Flush, JobKind::BuildIndex], [JobKind::Compact]);
     assert_eq!(pending(usize::MAX, 80, &[JobKind::Compact]), flushed.repeat(4));
     let kinds = [&flushed[..], &flushed, &merged, &flushed, &merged, &flushed, &merged].concat();
@@ -445,7 +447,7 @@ fn a_stream_is_indexed_after_each_flush_unless_builds_fall_behind() {
     assert_eq!(jobs(&layout(), 4, &[]), []);
 }
 
-/// A shard into which rows trickle, with segments of so many rows.
+/// A shard into which rows trickle, with segments of the given row counts.
 fn trickling(segments: &[u64]) -> Arc<Shard> {
     let options = StorageOptions {
         settle_after: std::time::Duration::from_secs(3600),
@@ -466,7 +468,7 @@ fn trickling(segments: &[u64]) -> Arc<Shard> {
     shard
 }
 
-/// The sizes of what is to be merged next beside what runs, and the job.
+/// The next merge that would start beside the `running` jobs, and the sizes of its inputs.
 fn next_merge(shard: &Shard, running: &[Job]) -> Option<(Vec<u32>, Job)> {
     let job = shard.pending_work(&layout(), running, &[JobKind::BuildIndex], Timestamp(1))?;
     let JobInput::Segments(segments) = &job.input else { panic!("{job:?}") };
@@ -509,7 +511,7 @@ fn the_batches_of_a_bulk_load_are_merged_many_at_a_time() {
     assert!(matches!(merged(13), Some(JobInput::Segments(all)) if all.len() == 13));
 }
 
-/// What a merge has to write counts, not what is left once old readers have gone.
+/// The policy counts the rows that a merge has to write now, not those that remain once old readers have finished.
 #[test]
 fn deleted_rows_that_somebody_may_see_count_as_rows() {
     for (sizes, dead) in [([20_000, 1_000], 1..19_001), ([30_000, 2_000], 30_001..32_001)] {
@@ -518,7 +520,7 @@ fn deleted_rows_that_somebody_may_see_count_as_rows() {
         let write = ShardWrite { inserts: vec![], deletes: dead.map(RowId).collect() };
         shard.commit(Timestamp(50_000), write, None);
         assert_eq!(next_merge(&shard, &[]), None);
-        // Once nobody sees them a segment is written anew, and alone if nothing is left of it.
+        // Once no reader sees the deleted rows, the segment is rewritten. It is rewritten alone if none of its rows remain.
         let job = shard.pending_work(&layout(), &[], &[JobKind::BuildIndex], Timestamp(50_000)).unwrap();
         let JobInput::Segments(segments) = job.input else { panic!("{job:?}") };
         assert_eq!(segments.len(), if sizes[1] == 1_000 { 2 } else { 1 });
@@ -788,7 +790,7 @@ fn rows_in_memory_are_searched_through_a_graph_until_their_segment_has_one() {
     assert_eq!(shard.pending_work(&layout, &[], &[], Timestamp(1)), None, "the rest are few");
     for (place, ((rows, stats), (expected, _))) in asked().iter().zip(&before).enumerate() {
         assert_eq!(rows, expected);
-        // 96 rows have been linked; where few of them count each is looked at.
+        // 96 rows are in the graph. A search that only a few of them qualify for compares each row instead.
         let by_graph = stats.memtable_rows < 20 && !stats.strategies.is_empty();
         assert_eq!(by_graph, place < 3, "{place} {stats:?}");
     }
@@ -796,7 +798,7 @@ fn rows_in_memory_are_searched_through_a_graph_until_their_segment_has_one() {
     assert_eq!(shard.snapshot(Timestamp(20), None).search(&layout, &all).unwrap().hits.len(), 109);
     let flush = Job { kind: JobKind::FlushIndexed, ..shard.flush_job().unwrap() };
     let publish = shard.run_job(&flush, &layout, Timestamp(20), &control).unwrap();
-    // What comes meanwhile is for the next graph.
+    // Rows that arrive in the meantime go into the next graph.
     let later: Vec<Row> = (200..250).map(|id| Row::new(id, id as i64)).collect();
     shard.commit(Timestamp(30), insert(&later), None);
     shard.link(&layout, &control).unwrap();
@@ -844,7 +846,7 @@ fn graphs_last_as_long_as_their_rows_and_their_index() {
     assert_eq!(shard.publish(&publish), PublishOutcome::Done);
     let linked: Vec<_> = graphs().iter().map(|memtable_index| memtable_index.numbers()).collect();
     assert!(linked.len() == 1 && linked[0] == (110..158), "{linked:?}");
-    // A flush that began as the graph did takes some of its rows.
+    // A flush that began at the same time as the graph takes some of its rows.
     shard.version().memtable.memtable_indexes.forget(130);
     assert_eq!(graphs().len(), 1);
     let ask = |layout: &TableLayout| {
@@ -879,7 +881,7 @@ fn chunks_of_rows_in_memory_become_one_beside_who_writes() {
     let before = shard.version();
     let parts = before.memtable.chunks();
     let joined = Arc::new(memtable::concat(parts, &shard.env.memory).unwrap());
-    // A row is deleted, and others come, before it takes their place.
+    // A row is deleted, and other rows arrive, before the joined chunk replaces its parts.
     shard.commit(Timestamp(70), ShardWrite { inserts: vec![], deletes: vec![RowId(11)] }, None);
     assert!(shard.change(|version| version.memtable.join(parts, &joined)));
     all.retain(|key| *key != 11);

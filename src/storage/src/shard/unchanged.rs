@@ -1,6 +1,7 @@
 //! Finds the long values that an update has left unchanged, so that the log need not carry them.
 //!
-//! The values are compared, whatever the statement has set. Many ORMs write all columns of a row back, and a trigger may change any.
+//! The values are compared regardless of which columns the statement sets. Many ORMs write all columns of a row back, and a
+//! trigger may change any column.
 
 use super::Shard;
 use crate::chunk::inherited::{ValueSource, Verification, fetch};
@@ -23,8 +24,9 @@ impl ShardWrite {
 }
 
 impl Shard {
-    /// Lets the rows of a write inherit their unchanged values. `origin_of` gives the committed version that a row replaces, which its
-    /// transaction must have locked and deleted. The columns `unread` are not compared. Reads local files, but no remote store.
+    /// Lets the rows of a write inherit their unchanged values. `origin_of` gives the committed version that a row replaces,
+    /// which its transaction must have locked and deleted. The columns `unread` are not compared. Reads local files, but no
+    /// remote store.
     pub fn omit_unchanged(
         &self,
         write: ShardWrite,

@@ -1,4 +1,4 @@
-//! The first rows in an index's order, against a sort of everything.
+//! Compares the first rows in an index's order with a sort of all rows.
 
 use super::{View, World};
 use crate::testing::{BODY, KEY, KeyBetween, Row, rows};
@@ -45,7 +45,7 @@ fn compare(keys: &[OrderKey], a: &Row, b: &Row) -> Ordering {
     keys.iter().map(one).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-/// The wanted rows out of some, by a sort.
+/// Selects the wanted rows by sorting.
 fn first<'a>(wanted: &FirstRows, mut rows: Vec<&'a Row>) -> Vec<&'a Row> {
     rows.sort_by(|a, b| compare(&wanted.group_by, a, b).then_with(|| compare(&wanted.order_by, a, b)));
     let groups = rows.chunk_by(|a, b| compare(&wanted.group_by, a, b).is_eq()).take(wanted.groups);
@@ -53,7 +53,7 @@ fn first<'a>(wanted: &FirstRows, mut rows: Vec<&'a Row>) -> Vec<&'a Row> {
 }
 
 impl World {
-    /// The first rows of those that an index names are the first of all.
+    /// Checks that the first rows among an index's candidates are the first rows of all.
     pub(super) fn check_order(&mut self, snapshot: &Snapshot, view: &View, range: Option<(i64, i64)>) {
         let rng = &mut self.rng;
         let columns = *[&[KEY][..], &[BODY], &[KEY, BODY], &[BODY, KEY]].choose(rng).unwrap();
