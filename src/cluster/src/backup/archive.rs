@@ -68,8 +68,8 @@ struct Cursor {
     backup: String,
     last: LogPiece,
     ends: Positions,
-    /// A piece whose upload has failed, and the entries at which it ends. It may have arrived all the same, and an append-only bucket would refuse
-    /// other bytes under its name, so it is sent again unchanged.
+    /// A piece whose upload has failed, and the entries at which it ends. It may have arrived all the same, and an append-only
+    /// bucket would refuse other bytes under its name, so it is sent again unchanged.
     unsent: Option<(LogPiece, Bytes, Positions)>,
     /// The objects that have not been passed to the copier yet, the hold that prevents their deletion, and the size of the pieces
     /// that publish them.

@@ -37,8 +37,8 @@ pub(crate) async fn check_archive(place: &str) -> Result<()> {
     }
 }
 
-/// Refuses a directory that would be lost together with the data directory or the server's process. Returns whether the directory is kept in memory,
-/// so that it is lost with a restart of the machine. Blocks.
+/// Refuses a directory that would be lost together with the data directory or the server's process. Returns whether the directory
+/// is kept in memory, so that it is lost with a restart of the machine. Blocks.
 pub(super) fn check_destination(url: &str, data_dir: &Path) -> Result<bool> {
     let Some(directory) = url.strip_prefix("file://").map(|path| resolved(Path::new(path))) else {
         return Ok(false);

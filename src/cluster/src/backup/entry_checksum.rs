@@ -31,7 +31,8 @@ impl EntryChecksum {
         Ok(records.first().map(|record| EntryChecksum::new(group, index, &record.bytes)))
     }
 
-    /// Whether this node may have applied the entry. An entry that a checkpoint has replaced cannot be compared, and is accepted. Blocks.
+    /// Whether this node may have applied the entry. An entry that a checkpoint has replaced cannot be compared, and is accepted.
+    /// Blocks.
     pub(super) fn may_be_in(&self, raft: &RaftNode) -> bool {
         raft.applied_index(self.group) >= Some(self.index)
             && EntryChecksum::read(raft, self.group, self.index)

@@ -1,7 +1,7 @@
 //! Archives the segments whose rows were never in the log. A restore may leave out any other publish, but not these.
 //!
-//! The objects of a gateway's upload are therefore copied before the entry that publishes them is archived. An import cannot be archived
-//! at all, because it builds on earlier spills of its transaction, which a restore may leave out.
+//! The objects of a gateway's upload are therefore copied before the entry that publishes them is archived. An import cannot be
+//! archived at all, because it builds on earlier spills of its transaction, which a restore may leave out.
 
 use super::piece::Records;
 use crate::command::{Command, Kind};

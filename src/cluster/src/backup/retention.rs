@@ -75,7 +75,8 @@ async fn apply(
     Ok(())
 }
 
-/// The id and the time of each backup. Ids only rise, so after one backup under a clock that was ahead, they name times in the future.
+/// The id and the time of each backup. Ids only rise, so after one backup under a clock that was ahead, they show times in the
+/// future. The time of such a backup is read from its manifest.
 fn backup_times(store: &BackupStore, future: u64) -> Result<Vec<(String, u64)>> {
     let with_time = |id: String| match time_of_id(&id).filter(|at| *at <= future) {
         Some(at) => Ok((id, at)),

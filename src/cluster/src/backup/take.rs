@@ -132,7 +132,8 @@ impl Backups {
             let there: HashMap<String, u64> = listed.map(|object| (object.path, object.bytes)).collect();
             Ok((place, there, is_in_memory))
         });
-        // The objects are listed before the groups are frozen. One that the groups do not name then has left the manifests for good.
+        // The objects are listed before the groups are frozen. One that the groups do not name then has left the manifests for
+        // good.
         let (place, there, is_in_memory) = opened.await?;
         let is_archive = self
             .replica
@@ -221,8 +222,8 @@ impl Backups {
         self.record_destinations().await
     }
 
-    /// Records the remembered destinations once every node can apply the entry. The leader calls this regularly, because a node may
-    /// not have reported yet when a backup ends, or may be upgraded later.
+    /// Records the remembered destinations once every node can apply the entry. The leader calls this regularly, because a node
+    /// may not have reported yet when a backup ends, or may be upgraded later.
     pub(crate) async fn record_destinations(&self) -> Result<()> {
         let places = self.unrecorded_destinations.lock().clone();
         if places.is_empty() || !self.all_know_backups() {

@@ -106,8 +106,8 @@ impl ParcelKeeper {
         self.memory.limit_bytes() / 32
     }
 
-    /// Keeps a parcel until the leader releases it, and returns its id. Ids are random, because a leader can still ask for a parcel of
-    /// an earlier process.
+    /// Keeps a parcel until the leader releases it, and returns its id. Ids are random, because a leader can still ask for a
+    /// parcel of an earlier process.
     pub fn keep(&self, vectors: WithheldVectors) -> u64 {
         let id = uuid::Uuid::new_v4().as_u64_pair().1;
         self.bypass.parcels.lock().insert(id, Arc::new(vectors));

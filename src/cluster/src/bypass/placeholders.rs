@@ -3,7 +3,8 @@
 //! A placeholder has the type and the dimension of the vector that it stands for, so it passes through code that only moves
 //! values. Its first element is NaN, which no vector may contain, and the next three hold its ticket.
 //!
-//! Between nodes, a column with placeholders is *packed* as a binary one. Each value is a ticket, or the elements of a real vector.
+//! Between nodes, a column with placeholders is *packed* as a binary one. Each value is a ticket, or the elements of a real
+//! vector.
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, FixedSizeListArray, Float32Array, RecordBatch};
 use arrow::compute::cast;
@@ -17,8 +18,8 @@ pub const PLACEHOLDER_DIM_MIN: usize = 16;
 /// A half-precision float represents every integer of this many bits exactly.
 const DIGIT_BITS: u32 = 11;
 
-/// A column of the Arrow type of a `vector(n)` or a `halfvec(n)`, with a placeholder for each ticket and NULL for each `None`. The
-/// dimension is at least [`PLACEHOLDER_DIM_MIN`].
+/// A column of the Arrow type of a `vector(n)` or a `halfvec(n)`, with a placeholder for each ticket and NULL for each `None`.
+/// The dimension is at least [`PLACEHOLDER_DIM_MIN`].
 pub fn placeholders(ty: &DataType, tickets: &[Option<u32>]) -> Result<FixedSizeListArray> {
     let DataType::FixedSizeList(item, length) = ty else {
         return Err(Error::internal("a placeholder needs a dimension"));

@@ -287,8 +287,8 @@ impl Scheduler {
         }
     }
 
-    /// Waits while a transaction has many staged rows in a shard's memory and a spill of that shard is running. A checkpoint copies
-    /// such rows outside the memory budget, so a load must not run far ahead of its spills.
+    /// Waits while a transaction has many staged rows in a shard's memory and a spill of that shard is running. A checkpoint
+    /// copies such rows outside the memory budget, so a load must not run far ahead of its spills.
     pub(crate) async fn keep_pace_with_spills(&self, shard: &Shard, txn: TxnId) {
         let is_spill = |it: &RunningJob| it.job.kind == JobKind::Spill && it.job.shard == shard.id();
         let deadline = Instant::now() + SPILL_WAIT_MAX;

@@ -1,4 +1,4 @@
-//! From a data folder to a cluster: opens the log, puts a state machine behind every group, replays.
+//! Opens a data directory as a cluster: opens the Raft log, attaches a state machine to every group, and replays the log.
 
 use crate::cluster::{Cluster, ownership};
 use crate::config::ClusterConfig;
@@ -19,20 +19,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// This node's replica of every group that it made alone.
+/// The replica id of a node in every group that it created alone.
 pub(crate) const FIRST_REPLICA: ReplicaId = ReplicaId(1);
 
-/// A node's place among others.
+/// How a node is connected to other nodes when it opens.
 pub(crate) struct Seat {
-    /// The node id, if somebody else gives it.
+    /// The node id, if the caller overrides that of the data directory.
     pub(crate) node: Option<NodeId>,
     pub(crate) wire: Arc<dyn Wire>,
     pub(crate) first_start: FirstStart,
     /// Changes Raft's settings.
     pub(crate) tune: fn(&mut RaftConfig),
-    /// Puts something around a state machine.
+    /// Wraps each state machine.
     pub(crate) wrap: Wrap,
-    /// The other nodes.
+    /// The connections to the other nodes.
     pub(crate) nodes: Option<Arc<Nodes>>,
     pub(crate) store_use: StoreUse,
 }
@@ -40,11 +40,11 @@ pub(crate) struct Seat {
 /// What a node does about the ownership of its object store when it opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoreUse {
-    /// It marks a new store, and refuses one of another cluster or of a later history.
+    /// The node marks a new store as its own, and refuses a store of another cluster or of a later history.
     Claim,
-    /// It takes the store over from the cluster that it was in.
+    /// The node takes the store over from its former cluster.
     TakeOver,
-    /// It only compares the store with its log.
+    /// The node only compares the store with its log.
     Inspect,
 }
 
@@ -53,20 +53,20 @@ type Wrap = Box<dyn Fn(Box<dyn StateMachine>) -> Box<dyn StateMachine> + Send>;
 /// What a node does with a group that is not in its log.
 #[derive(Clone, Debug)]
 pub(crate) enum FirstStart {
-    /// Makes it, as its only replica.
+    /// Creates the group as its only replica.
     Alone,
-    /// Makes it together with these, who do the same.
+    /// Creates the group together with these peers, which do the same.
     #[cfg_attr(
         not(any(test, feature = "testing")),
         expect(dead_code, reason = "a cluster begins with one node; tests begin with several")
     )]
     Together(Vec<Peer>),
-    /// Waits to be filled by its leader, as this replica.
+    /// Joins the group as this replica, and waits for the leader to send its state.
     Join(ReplicaId),
 }
 
 impl Seat {
-    /// Of a node without others.
+    /// The settings for a single node.
     pub(crate) fn alone() -> Seat {
         Seat {
             node: None,
@@ -81,7 +81,7 @@ impl Seat {
 }
 
 impl Cluster {
-    /// Opens object store and log; nothing leads yet.
+    /// Opens the object store and the log. No leader is elected yet.
     pub(crate) async fn open_folder(
         mut config: ClusterConfig,
         folder: Folder,
@@ -99,10 +99,10 @@ impl Cluster {
         let objects = Objects::open_async(&url, options).await?;
         objects.set_disk(disk.clone());
         let (store_use, has_history) = (seat.store_use, seat.node.is_none() && config.object_store.is_some());
-        // Nodes with ids of their own choice are tests', which tell clusters apart by who starts them.
+        // Only tests choose node ids, and they keep their clusters apart themselves.
         if seat.node.is_none() {
             let (objects, id) = (objects.clone(), NodeId(folder.cluster()));
-            // Who joins a cluster that shares a store finds its mark there.
+            // A node that joins a cluster with a shared store finds the cluster's mark there.
             let joins_store = folder.joined.is_some() && config.object_store.is_some();
             let is_new = folder.groups == 0 && !joins_store;
             let claimed = tokio::task::spawn_blocking(move || match store_use {
@@ -129,19 +129,20 @@ impl Cluster {
     }
 }
 
-/// Of Raft's clock, where there are other nodes to hear of.
+/// The tick of Raft's clock on a node that can have peers.
 const TICK: Duration = Duration::from_millis(50);
 
-/// A file of the log is no larger than such a part of the disk.
+/// A log file is no larger than the disk's size divided by this.
 const SMALL_DISK_FILES: u64 = 64;
 
-/// The recent log entries of a group, which the memory budget does not count, take at most this share of its limit.
+/// The cached log entries of a group, which the memory budget does not count, take at most the memory limit divided by this.
 const LOG_CACHE_SHARE: usize = 32;
 
-/// What an entry has beside a row: room for the command around it.
+/// The room that a log entry has for the command, in addition to the largest row.
 const ENTRY_HEAD_BYTES: usize = 64 << 10;
 
-/// On a small disk the log and the rows in memory, which a checkpoint has to hold, are small, too. From 2 GB on this changes no default.
+/// Lowers the limits of the log and the memtables on a small disk, which must also hold a checkpoint of those rows. From 2 GB on,
+/// this changes no default.
 fn fit_to_disk(config: &mut ClusterConfig, total: u64) {
     config.log_bytes_max = config.log_bytes_max.min(total / 8);
     let memtable_bytes = usize::try_from(total / 32).unwrap_or(usize::MAX);
@@ -174,7 +175,7 @@ impl Opened {
         raft_config.log_file_bytes = raft_config.log_file_bytes.min(disk.total() / SMALL_DISK_FILES);
         raft_config.cache_bytes = raft_config.cache_bytes.min(config.memory.limit_bytes() / LOG_CACHE_SHARE);
         if seat.nodes.is_some() {
-            // A leader that has died is missed after 0.8 to 1.2 seconds.
+            // The loss of a leader is detected after 0.8 to 1.2 seconds.
             (raft_config.tick, raft_config.election_ticks) = (TICK, 16);
             (raft_config.outcome_ticks, raft_config.snapshot_ticks) = (80, 200);
         }
@@ -199,7 +200,7 @@ impl Opened {
     }
 }
 
-/// Opens a group of the log, or makes it if the folder is new.
+/// Opens a group of the log, or creates it if the data directory is new.
 fn open_group(
     raft: &RaftNode,
     folder: &Folder,

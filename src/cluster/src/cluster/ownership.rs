@@ -1,7 +1,10 @@
-//! Whose an object store is. Two clusters that write under one prefix would delete each other's objects, so the first one leaves
-//! its mark there and nobody else may use it. And what a crash left there of shards that are gone.
+//! Records which cluster owns an object store, and sweeps the objects of dropped shards that a crash has left there.
 //!
-//! The mark is the object `CLUSTER`: magic `QVOW`, version u32, cluster id u64, crc32c of all before it; little endian.
+//! Two clusters that write under one prefix would delete each other's objects, so the first one marks the store, and no other
+//! cluster may use it.
+//!
+//! The mark is the object `CLUSTER`. It is little endian, and has the magic `QVOW`, the version (u32), the cluster id (u64), and
+//! the crc32c of all that.
 
 use super::history::History;
 use super::leadership::Leadership;
@@ -21,12 +24,13 @@ const MAGIC: &[u8; 4] = b"QVOW";
 const VERSION: u32 = 1;
 const MARK_BYTES: usize = 20;
 
-/// Where a store cannot refuse a second mark, others who begin at the same time have so long to write theirs.
+/// How long a claim waits for the marks of concurrent claims, if the store has no conditional writes.
 const SETTLE: Duration = Duration::from_secs(2);
-/// A mark that is refused is there, unless others are writing or deleting one just then.
+/// How often a claim is attempted. After a refused write the mark exists, unless another server is just writing or deleting it.
 const TRIES: usize = 5;
 
-/// Marks a new store, or checks the mark of one that this data folder has used before. Of several that begin at once one gets it.
+/// Marks a new store, or checks the mark of a store that this data directory has used before. Only one of several concurrent
+/// claims succeeds.
 pub(crate) fn claim(objects: &Arc<Objects>, url: &str, cluster: NodeId, is_new: bool) -> Result<()> {
     let mark = encode(cluster);
     for _ in 0..TRIES {
@@ -37,8 +41,8 @@ pub(crate) fn claim(objects: &Arc<Objects>, url: &str, cluster: NodeId, is_new: 
             Err(_) => {}
         }
         match objects.put_new(PATH, &mark) {
-            // A store that does not know the condition takes no notice of it: then there can be a second one. Else the mark is looked at once more, since
-            // some decide only nearly at once.
+            // The second write detects a store that ignores the condition. If it is refused, the mark is read once more, because
+            // the conditional writes of some stores are not quite atomic.
             Ok(true) if !objects.put_new(PATH, &mark)? => {}
             Ok(false) => {}
             Err(error) if error.state() != SqlState::FEATURE_NOT_SUPPORTED => return Err(error),
@@ -48,18 +52,18 @@ pub(crate) fn claim(objects: &Arc<Objects>, url: &str, cluster: NodeId, is_new: 
     Err(Error::new(SqlState::OBJECT_IN_USE, format!("another cluster is claiming object store \"{url}\"")))
 }
 
-/// The cluster whose store it is; 0 if nobody has used it.
+/// The id of the cluster that owns the store, or 0 if the store is unused.
 pub(crate) async fn owner_of(url: &str, cache: &Path) -> Result<u64> {
     owner(Objects::open(url, cache).await?, url).await
 }
 
-/// As [`owner_of`], for a store that is open.
+/// Like [`owner_of`], for a store that is open.
 pub(crate) async fn owner(objects: Arc<Objects>, url: &str) -> Result<u64> {
     let url = url.to_owned();
     blocking(move || read_owner(&objects, &url)).await
 }
 
-/// As [`owner`], but blocks.
+/// Like [`owner`], but blocks.
 pub(super) fn read_owner(objects: &Arc<Objects>, url: &str) -> Result<u64> {
     match objects.get(PATH) {
         Ok(mark) if mark.len() == MARK_BYTES => {
@@ -73,12 +77,12 @@ pub(super) fn read_owner(objects: &Arc<Objects>, url: &str) -> Result<u64> {
     }
 }
 
-/// The store is this cluster's from now on: the one that it was another's is lost.
+/// Makes this cluster the owner of the store, whose previous cluster is lost.
 pub(crate) fn take_over(objects: &Arc<Objects>, cluster: NodeId) -> Result<()> {
     objects.put(PATH, &encode(cluster)).map(drop)
 }
 
-/// The last one to write gets it, and all others see that, unless one of them is slower than [`SETTLE`].
+/// Claims a store without conditional writes. The last writer wins and all others see that, unless one is slower than [`SETTLE`].
 fn claim_unconditionally(objects: &Arc<Objects>, url: &str, mark: &[u8]) -> Result<()> {
     tracing::warn!(
         url,
@@ -147,7 +151,7 @@ impl Sweeper {
         Sweeper { replica, leadership, history, scheduler }
     }
 
-    /// Looks for objects that earlier leaders could not delete any more.
+    /// Starts a sweep for objects that earlier leaders did not get to delete.
     pub(super) fn sweep_in_background(self: &Arc<Self>) {
         if let Some(at) =
             self.replica.data.values().next().and_then(|group| group.env.listings_deferred_until())
@@ -166,8 +170,8 @@ impl Sweeper {
         }));
     }
 
-    /// Schedules a sweep if this node leads and has received an object of a shard that it does not have. A replaced leader can send the
-    /// output of a job after its successor has dropped the shard, and nothing else would look for that object.
+    /// Schedules a sweep if this node is the leader and has received an object of a shard that it does not have. A deposed leader
+    /// can send the output of a job after its successor has dropped the shard, and nothing else would look for that object.
     pub(crate) fn sweep_later_if_dropped(&self, path: &str) {
         let is_unknown = |id| self.replica.data.values().all(|group| group.shard(id).is_none());
         if self.leadership.is_serving() && shard_of(path).is_some_and(is_unknown) {
@@ -175,21 +179,23 @@ impl Sweeper {
         }
     }
 
-    /// Deletes objects of shards that no group has: a crash came between their drop and their objects'. Blocks.
+    /// Deletes the objects of shards that no group has. They remain after a crash between dropping a shard and deleting its
+    /// objects. Blocks.
     pub(crate) fn sweep_dropped_shards(&self) -> Result<()> {
         self.sweep_dropped_shards_if(|group| self.leadership.confirm_leader(group))
     }
 
-    /// As [`Sweeper::sweep_dropped_shards`], where `confirm` fails if another node may lead.
+    /// Like [`Sweeper::sweep_dropped_shards`]. `confirm` must fail if another node may be the leader.
     pub(crate) fn sweep_dropped_shards_if(&self, confirm: impl Fn(&DataGroup) -> Result<()>) -> Result<()> {
         let Some(group) = self.replica.data.values().next() else { return Ok(()) };
         let env = &group.env;
         let mut listed = env.objects.list("shards")?.into_iter().map(|object| object.path).collect();
         self.history.without_kept(&mut listed);
-        // Another node may have taken the lead and made shards since: what was listed before is none of its.
+        // Another node may have become the leader and created shards. Confirming after the listing ensures that none of its
+        // objects are listed.
         confirm(group)?;
         let next_shard = self.replica.meta.catalog().next_shard;
-        // A shard that comes into being has no objects before it is in its group.
+        // A new shard has no objects before it is in its group.
         let is_dropped = |id: ShardId| {
             id.0 < next_shard && self.replica.data.values().all(|group| group.shard(id).is_none())
         };

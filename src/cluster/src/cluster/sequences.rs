@@ -1,5 +1,7 @@
-//! Sequences: values are taken from a range whose end is durable before any of it is given out. ROLLBACK takes none of them back. What a
-//! transaction has made or restarted is its own until it commits (`own`).
+//! Hands out the values of sequences.
+//!
+//! Values come from a range whose end is durable before any of them is handed out, and ROLLBACK does not take them back. A
+//! sequence that a transaction has created or restarted is private to it until it commits (`own`).
 
 mod own;
 
@@ -19,9 +21,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
 
-/// How many values one log entry makes available, as in PostgreSQL. A crash skips what was left of them.
+/// How many values one log entry makes available, as in PostgreSQL. A crash skips the unused ones.
 const RANGE: usize = 32;
-/// With bucket durability, each range costs a request.
+/// The range is larger with bucket durability, because each range costs a request.
 const BUCKET_RANGE: usize = 1_024;
 
 type Key = (DatabaseId, TableId);
@@ -32,7 +34,7 @@ pub struct Sequences {
     log: Arc<ReplicatedLog>,
     bucket: Arc<BucketHandle>,
     slots: Mutex<HashMap<Key, Arc<tokio::sync::Mutex<Slot>>>>,
-    /// Of transactions that have not committed.
+    /// The private sequences of transactions that have not committed.
     pub(crate) own: OwnSequences,
 }
 
@@ -40,23 +42,23 @@ quiver_base::opaque_debug!(Sequences);
 
 #[derive(Debug, Default)]
 struct Slot {
-    /// The catalog's sequence that the rest belongs to; another one there (ALTER SEQUENCE, setval) makes it void.
+    /// The catalog's sequence that the other fields belong to. A change in the catalog (ALTER SEQUENCE, setval) invalidates them.
     of: Option<Arc<Sequence>>,
-    /// The next value to give out; `None`: all are used up.
+    /// The next value to hand out, or `None` if the sequence is exhausted.
     next: Option<i64>,
-    /// Values left in the durable range.
+    /// The number of values left in the durable range.
     left: usize,
     last: Option<i64>,
-    /// `next` is where setval or a restart has put the sequence.
+    /// Whether `next` was set by setval or a restart.
     is_put: bool,
 }
 
-/// What decides the value that follows another.
+/// The properties that determine a sequence's next value.
 fn steps(sequence: &Sequence) -> (i64, i64, i64, bool) {
     (sequence.increment, sequence.min, sequence.max, sequence.cycle)
 }
 
-/// Sequences that go on elsewhere once this is dropped, each with its state there.
+/// The locked slots of restarted sequences, each with the state that it gets when this is dropped.
 pub(crate) struct Restarted(Vec<(OwnedMutexGuard<Slot>, Slot)>);
 
 impl Drop for Restarted {
@@ -77,7 +79,8 @@ impl Sequences {
         Sequences { replica, log, bucket, slots, own }
     }
 
-    /// Another leader may have given out values since: all ranges begin anew at the durable position.
+    /// Discards the cached ranges, because another leader may have handed out values since. New ranges begin at the durable
+    /// positions.
     pub(crate) fn forget_ranges(&self) {
         self.slots.lock().clear();
     }
@@ -86,14 +89,15 @@ impl Sequences {
         self.slots.lock().entry(key).or_default().clone()
     }
 
-    /// Keeps others from moving the sequences that a transaction restarts. To be dropped when that is applied.
+    /// Keeps other sessions from advancing the sequences that a transaction restarts. Drop the result once the restart is
+    /// applied.
     pub(crate) async fn hold_restarted(&self, session: u64, edits: &[CatalogEdit]) -> Restarted {
         let restarted = edits.iter().filter_map(|edit| match edit {
             CatalogEdit::RestartSequence(database, id, _) => Some((*database, *id)),
             _ => None,
         });
         let mut held = Vec::new();
-        // In one order for everybody.
+        // All sessions lock in the same order, to avoid deadlocks.
         for key in restarted.collect::<BTreeSet<Key>>() {
             let last = self.own.get(session, key).map(|(_, last)| last);
             let new = Slot { last: last.flatten(), is_put: last == Some(None), ..Slot::default() };
@@ -102,8 +106,9 @@ impl Sequences {
         Restarted(held)
     }
 
-    /// Makes a session take over the committed sequences whose steps it alters, as if it restarted them where they are. Adds the edits
-    /// for that, and returns the new definitions. The session has to [continue](Self::continue_altered) them once it has locked them.
+    /// Makes a session take over the committed sequences whose steps it alters, as if it restarted them at their current
+    /// positions. Adds the edits for that, and returns the new definitions. The session has to [continue](Self::continue_altered)
+    /// them once it has locked them.
     pub(crate) fn restart_altered(
         &self,
         session: u64,
@@ -127,7 +132,7 @@ impl Sequences {
         altered
     }
 
-    /// Lets the session's own copy of a sequence go on from the committed [state](Self::state).
+    /// Lets the session's own copy of a sequence continue from the committed [state](Self::state).
     pub(crate) fn continue_altered(
         &self,
         session: u64,
@@ -150,8 +155,9 @@ impl Sequences {
         values.first().copied().ok_or_else(|| Error::internal("a sequence gave no value"))
     }
 
-    /// The next `count` values of a sequence, for at most one log entry. They are durable before they are given out, never given twice,
-    /// and not undone by ROLLBACK. `session` is that of [`TxnOptions`](crate::TxnOptions).
+    /// Returns the next `count` values of a sequence, at the cost of at most one log entry. They are durable before they are
+    /// handed out, are never handed out twice, and are not undone by ROLLBACK. `session` is that of
+    /// [`TxnOptions`](crate::TxnOptions).
     pub async fn next_values(
         &self,
         session: u64,
@@ -183,7 +189,7 @@ impl Sequences {
         Ok(values)
     }
 
-    /// `setval`: 22003 outside of the bounds.
+    /// Implements `setval`. Fails with 22003 if the value is out of bounds.
     pub async fn set_value(
         &self,
         session: u64,
@@ -213,7 +219,7 @@ impl Sequences {
         }
         let moved = Box::pin(self.move_sequence(key, position, value));
         self.bucket.unless_stalled(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, moved).await?;
-        // Whose steps it goes on by is known, so that it is seen if they are altered.
+        // The slot records the current definition, so that a later change of its steps is detected.
         let sequence = self.committed_sequence(key)?;
         let next = last.map_or(sequence.position(), |last| sequence.after(last));
         *slot = Slot { of: Some(sequence), next, left: 0, last, is_put: !called };
@@ -250,8 +256,8 @@ impl Sequences {
         })
     }
 
-    /// The sequence as the catalog has it. What the slot holds is dropped if another position was set, and goes on from the last value if
-    /// ALTER SEQUENCE says how.
+    /// Returns the catalog's sequence, and brings the slot up to date with it. The cached range is dropped if another position
+    /// was set. If ALTER SEQUENCE has changed the steps, the slot continues from the last value.
     fn refresh(&self, key: Key, slot: &mut Slot) -> Result<Arc<Sequence>> {
         let sequence = self.committed_sequence(key)?;
         if slot.of.as_ref() == Some(&sequence) {
@@ -260,7 +266,7 @@ impl Sequences {
         let before = slot.of.replace(sequence.clone());
         let is_moved = before.as_ref().is_none_or(|before| before.position() != sequence.position());
         if is_moved {
-            // last_value survives what only moved the position here.
+            // last_value is kept unless the start value has changed, too.
             let last = slot.last.filter(|_| before.as_ref().is_none_or(|it| it.start == sequence.start));
             let is_put = slot.is_put && before.is_none();
             *slot = Slot { of: slot.of.take(), next: sequence.position(), left: 0, last, is_put };
@@ -292,7 +298,7 @@ impl Sequences {
         Ok(())
     }
 
-    /// Gives back what is left of all ranges, so that a stop in good order leaves no gaps.
+    /// Returns the unused values of all ranges, so that a clean shutdown leaves no gaps.
     pub(crate) async fn return_ranges(&self) -> Result<()> {
         let slots: Vec<_> = self.slots.lock().iter().map(|(key, slot)| (*key, slot.clone())).collect();
         for (key, slot) in slots {

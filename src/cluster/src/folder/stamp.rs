@@ -1,12 +1,13 @@
 //! Detects whether files in a node's log directory were replaced by copies, whichever program copied them.
 //!
-//! A program can copy contents and modification times, but it cannot choose when a file was created. The file `STAMP` contains its own creation
-//! time, and the node replaces it with a new file at each start and stop, and several times a second while the log grows. An older stamp that is
-//! put back lands either in a new file or in the file of a later stamp, so it no longer describes the file that it is in. Changes of owner,
-//! mode or label, which container platforms make at each start, do not disturb it.
+//! A program can copy contents and modification times, but it cannot choose when a file was created. The file `STAMP` contains
+//! its own creation time, and the node replaces it with a new file at each start and stop, and several times a second while the
+//! log grows. An older stamp that is put back lands either in a new file or in the file of a later stamp, so it no longer
+//! describes the file that it is in. Changes of owner, mode or label, which container platforms make at each start, do not
+//! disturb it.
 //!
-//! `STAMP` is one line of text: `Quiver stamp 1`, the creation time in nanoseconds since 1970 (the inode number if the file system keeps no such
-//! time), and the crc32c of the words before it.
+//! `STAMP` is one line of text: `Quiver stamp 1`, the creation time in nanoseconds since 1970 (the inode number if the file
+//! system keeps no such time), and the crc32c of the words before it.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Write};
@@ -48,8 +49,9 @@ fn is_in_another_file(stamp: &Path) -> bool {
     described.zip(stamp.metadata().ok()).is_some_and(|(described, file)| described != identity(&file))
 }
 
-/// Whether a file that appeared since the node last ran claims to have been modified before it was created, as copies with preserved times do.
-/// This finds a copy of a release that wrote no stamp, and one that is so recent that it has the current stamp.
+/// Whether a file that appeared since the node last ran claims to have been modified before it was created, as copies with
+/// preserved times do. This finds a copy of a release that wrote no stamp, and one that is so recent that it has the current
+/// stamp.
 fn has_backdated_file(dir: &Path) -> bool {
     let Ok(last_run) = dir.join(REWRITTEN).metadata().and_then(|file| file.modified()) else { return false };
     let entries = [dir.to_owned(), dir.join("log")].into_iter().flat_map(fs::read_dir).flatten().flatten();

@@ -1,5 +1,5 @@
-//! Asks the other nodes whether this one may take part, each time it has started, and tells them now and then that it still runs. What they
-//! look for is an older copy of its data folder: see `quiver_raft::Incarnations`.
+//! Asks the other nodes after each start whether this one may participate, and then tells them periodically that it still runs.
+//! They check that it does not run on an older copy of its data directory: see `quiver_raft::Incarnations`.
 
 use super::floors::{Floors, has_reached, set_floors};
 use crate::Cluster;
@@ -13,20 +13,20 @@ use std::sync::Weak;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Before somebody who did not agree is asked again.
+/// The pause before a node that did not agree is asked again.
 const RETRY: Duration = Duration::from_millis(100);
-/// How long a round takes at most: after it there may be others to ask.
+/// The longest duration of a round. After it, there may be other nodes to ask.
 const ROUND_MAX: Duration = Duration::from_secs(3);
-/// Who disagrees may answer later than those that are enough.
+/// How long a round waits for objections after enough nodes have agreed.
 const OBJECTIONS_MAX: Duration = Duration::from_millis(100);
-/// Rounds after which it is told that too few agree.
+/// The number of rounds after which a warning says that too few nodes agree.
 const PATIENCE: u32 = 3;
-/// A copy of the folder that is older than this is told apart.
+/// How often the incarnation number is raised. A copy of the data directory that is older than this is detected.
 const RAISE: Duration = Duration::from_secs(60);
-/// Between stamps of a data folder whose log grows.
+/// How often the data directory's stamp is renewed while the log grows.
 const RESTAMP: Duration = Duration::from_millis(100);
 
-/// Has the node take part as soon as enough others agree, and then keeps them informed.
+/// Lets the node participate as soon as enough others agree, and then keeps them informed.
 pub(super) async fn keep_standing(cluster: Weak<Cluster>) {
     let (mut rounds, mut floors) = (0, None);
     loop {
@@ -77,7 +77,8 @@ pub(super) async fn keep_standing(cluster: Weak<Cluster>) {
     }
 }
 
-/// Renews the folder's stamp while the log grows, and marks the folder as outdated if the leader has proved that to Raft.
+/// Renews the data directory's stamp while the log grows, and marks the directory as outdated if the leader has proved that to
+/// Raft.
 pub(super) async fn watch_log(cluster: Weak<Cluster>) {
     let mut stamped_at_syncs = 0;
     loop {
@@ -99,13 +100,14 @@ pub(super) async fn watch_log(cluster: Weak<Cluster>) {
     }
 }
 
-/// One round of questions; whether the node takes part from now on. `floors` gets those that its logs have to reach, if it needs any.
+/// Runs one round of requests, and returns whether the node participates from now on. `floors` receives the floors that its logs
+/// have to reach, if it needs any.
 async fn ask_for_consent(cluster: &Cluster, nodes: &Nodes, floors: &mut Option<Floors>) -> Result<bool> {
     let status = cluster.replica.proposer.raft()?.status(GroupId::META);
-    // Only who has read its log knows how many vote.
+    // The number of voters is known only once the log has been applied.
     let Some(status) = status.filter(|status| status.applied >= status.commit) else { return Ok(false) };
     let needed = nodes.standing.needed(status.voters.len());
-    // Who does not vote will not be asked when an older copy starts.
+    // A learner's consent does not count, because it will not be asked when an older copy starts.
     let members = cluster.replica.meta.view().members;
     let learns = |node: NodeId| members.get(node).is_some_and(|it| status.learners.contains(&it.replica));
     let agreed = if needed > 0 { nodes.ask_others(needed, learns).await } else { 0 };
@@ -142,8 +144,9 @@ impl Nodes {
         known.filter(|address| address != self.endpoint.address()).collect()
     }
 
-    /// Calls all others, and those again who do not answer, until so many have agreed to this node's start. Returns how many have, apart from
-    /// those that do not count; none if one says that another process is this node.
+    /// Asks all other nodes, and repeats the requests that fail, until `enough` have agreed to this node's start. Returns how
+    /// many have agreed, not counting those that `is_left_out` selects. Returns 0 if a node says that another process has this
+    /// node's identity.
     async fn ask_others(&self, enough: usize, is_left_out: impl Fn(NodeId) -> bool) -> usize {
         let addresses = self.other_addresses();
         let ask_after = |pause, address| async move {
@@ -161,7 +164,7 @@ impl Nodes {
                         deadline = deadline.min(Instant::now() + OBJECTIONS_MAX);
                     }
                 }
-                // The folder is an older copy, or another node runs on it.
+                // The data directory is an older copy, or another node runs on a copy of it.
                 Err(error)
                     if [SqlState::SNAPSHOT_TOO_OLD, SqlState::OBJECT_IN_USE].contains(&error.state()) =>
                 {

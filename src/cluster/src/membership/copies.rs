@@ -1,7 +1,8 @@
-//! Objects of a cluster without a shared store, on their way between nodes: handed out as they are written, fetched where they are missing.
+//! Copies objects between the nodes of a cluster without a shared store. They are sent out when written, and fetched when
+//! missing.
 //!
-//! A stream of purpose `PutObject` or `GetObject` begins with the object's manifest entry. The bytes follow, from who has them; whoever got them
-//! durable answers with one byte.
+//! A stream with the purpose `PutObject` or `GetObject` begins with the object's manifest entry. The node that has the object
+//! then sends its bytes. The receiver of a `PutObject` responds with one byte once the object is durable.
 
 use crate::Cluster;
 use crate::nodes::ask::{Answer, Question, ask_on};
@@ -20,21 +21,23 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 
-/// How long a majority may take to have an object, beside what its size takes on a slow network; then the work is done anew later.
+/// How long a majority may take to store an object, in addition to its transfer time on a slow network. After that, the job fails
+/// and is repeated later.
 const SPREAD_MAX: Duration = Duration::from_secs(60);
 const SLOW_BYTES_PER_SECOND: u64 = 4 << 20;
-/// How long a node may take for a piece of an object, or to say whether it has it: one that is frozen is there as far as its connections show.
+/// How long a node may take for a piece of an object, or to say whether it has it. A frozen node keeps its connections open, so
+/// only a timeout detects it.
 const PIECE_MAX: Duration = Duration::from_secs(10);
 const PIECE_BYTES: usize = 1 << 20;
-/// Between tries to hand an object to a node that does not take it now, and looks whether anybody still wants that.
+/// The pause before an object is sent again to a node that did not accept it, and the interval between checks for cancellation.
 const SEND_AGAIN: Duration = Duration::from_millis(500);
 const LOOK: Duration = Duration::from_millis(100);
-/// Objects named in one question.
+/// The most objects that one request names.
 const NAMES_MAX: usize = 1_000;
-/// The answer of who has an object durable.
+/// The response of a node that has an object durably.
 const KEPT: u8 = 1;
 
-/// The nodes of a cluster as keepers of each other's objects.
+/// Replicates objects among the nodes of a cluster.
 #[derive(Debug)]
 pub(crate) struct NodeCopies {
     pub(crate) cluster: Weak<Cluster>,
@@ -42,7 +45,7 @@ pub(crate) struct NodeCopies {
 }
 
 impl NodeCopies {
-    /// The other nodes with whether they vote: who does not yet gets objects, too.
+    /// The other nodes, each with whether it votes. Learners receive objects, too.
     fn others(&self) -> Vec<(NodeId, bool)> {
         let Some(cluster) = self.cluster.upgrade() else { return Vec::new() };
         let status = cluster.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
@@ -52,20 +55,20 @@ impl NodeCopies {
         others.map(|(node, member)| (node, voters.contains(&member.replica))).collect()
     }
 
-    /// A connection on which the object follows, if that node has it.
+    /// Requests an object from a node. Returns the connection on which its bytes follow, or `None` if the node lacks it.
     async fn offer(&self, node: NodeId, object: &ObjectRef) -> Result<Option<Stream>> {
         let mut stream = self.nodes.call(node, Purpose::GetObject, head_of(object)).await?;
         let found = in_time(stream.read_u8()).await;
         Ok(found.is_ok_and(|found| found == KEPT).then_some(stream))
     }
 
-    /// Which of some objects a node has.
+    /// Asks a node which of these objects it has.
     async fn kept_by(&self, node: NodeId, objects: &[ObjectRef]) -> Result<Vec<bool>> {
         let mut stream = self.nodes.call(node, Purpose::Ask, Vec::new()).await?;
         let mut kept = Vec::with_capacity(objects.len());
         for some in objects.chunks(NAMES_MAX) {
             let Ok(answer) = ask_on(&mut stream, &Question::Kept(some.to_vec())).await else {
-                // A release that does not know this question has been asked for whole objects all along.
+                // A release that does not know this request is asked for each whole object instead.
                 let offers = some.iter().map(|object| self.offer(node, object));
                 let offers = futures::future::try_join_all(offers).await?;
                 kept.extend(offers.iter().map(Option::is_some));
@@ -88,7 +91,7 @@ impl NodeCopies {
     fn fetch_here(&self, object: &ObjectRef, into: &mut (dyn Write + Send)) -> Result<()> {
         let threads = self.nodes.threads();
         let mut last = None;
-        // All at once: a node that is frozen keeps nobody waiting.
+        // All nodes are asked concurrently, so that a frozen node causes no delay.
         let offered = threads.block_on(async {
             let others = self.others().into_iter();
             let mut offers: FuturesUnordered<_> = others.map(|(node, _)| self.offer(node, object)).collect();
@@ -102,7 +105,7 @@ impl NodeCopies {
             None
         });
         if let Some(stream) = offered {
-            // A part of one copy cannot be followed by another's.
+            // A failed transfer is not continued from another node, because a part has already been written.
             return copy(&mut Blocking { stream, threads: threads.clone() }, into, object);
         }
         let message = format!("object \"{}\" is not available on any reachable node", object.path);
@@ -114,7 +117,7 @@ impl NodeCopies {
 impl Copies for NodeCopies {
     fn spread(&self, object: &ObjectRef, file: &Path) -> Result<()> {
         let others = self.others();
-        // With this node they make a majority.
+        // These voters form a majority together with this node.
         let needed = others.iter().filter(|(_, votes)| *votes).count().div_ceil(2);
         let (told, kept) = channel();
         let is_enough = Arc::new(AtomicBool::new(false));
@@ -126,13 +129,13 @@ impl Copies for NodeCopies {
             sending.push(self.nodes.threads().spawn(async move {
                 while let Err(error) = send(&nodes, node, &object, &file).await {
                     tracing::debug!(%node, %error, object = object.path, "an object was not taken");
-                    // Hours of work may depend on a node that is just being started again.
+                    // Hours of work may depend on a node that is just restarting.
                     if is_enough.load(Ordering::Acquire) {
                         return;
                     }
                     tokio::time::sleep(SEND_AGAIN).await;
                 }
-                // Nobody listens once a majority has it.
+                // The receiver is gone once a majority has the object.
                 let _ = told.send(votes);
             }));
         }
@@ -167,7 +170,7 @@ impl Copies for NodeCopies {
             while keepers.iter().any(|count| *count < needed)
                 && let Some(answer) = answers.next().await
             {
-                // Who does not answer has nothing.
+                // A node that does not respond counts as having none of the objects.
                 for (count, is_kept) in keepers.iter_mut().zip(answer.unwrap_or_default()) {
                     *count += usize::from(is_kept);
                 }
@@ -178,7 +181,7 @@ impl Copies for NodeCopies {
     }
 
     fn fetch(&self, object: &ObjectRef, into: &mut (dyn Write + Send)) -> Result<()> {
-        // Whoever reads an object may be on a thread that must not wait for a runtime.
+        // The reader of an object may be on a thread that must not block on a runtime.
         std::thread::scope(|scope| scope.spawn(|| self.fetch_here(object, into)).join())
             .unwrap_or_else(|_| Err(Error::internal("fetching an object failed")))
     }
@@ -188,13 +191,13 @@ fn head_of(object: &ObjectRef) -> Vec<u8> {
     rmp_serde::to_vec_named(object).expect("a path and two numbers")
 }
 
-/// Hands an object to a node and waits until it is durable there.
+/// Sends an object to a node, and waits until it is durable there.
 async fn send(nodes: &Nodes, node: NodeId, object: &ObjectRef, file: &Path) -> io::Result<()> {
     let stream = nodes.call(node, Purpose::PutObject, head_of(object)).await.map_err(io::Error::other)?;
     let (mut answers, mut stream) = tokio::io::split(stream);
     let answer = answers.read_u8();
     tokio::pin!(answer);
-    // Who has it already says so at once.
+    // A node that already has the object responds immediately.
     let answer = tokio::select! {
         biased;
         answer = &mut answer => answer?,
@@ -221,7 +224,7 @@ async fn write_file(stream: &mut (impl AsyncWrite + Unpin), file: &Path) -> io::
     }
 }
 
-/// Takes an object that another node has written.
+/// Receives an object that another node has written.
 pub(crate) async fn receive(cluster: &Arc<Cluster>, head: &[u8], stream: Stream) -> Result<()> {
     let (object, objects, cluster) = (read_head(head)?, cluster.replica.objects(), Arc::downgrade(cluster));
     let threads = Handle::current();
@@ -237,7 +240,7 @@ pub(crate) async fn receive(cluster: &Arc<Cluster>, head: &[u8], stream: Stream)
         }
         stream.write_all(&[KEPT]).map_err(|cause| Error::io("sending a response to another node", cause))?;
         if !is_new {
-            // A connection that is closed while something comes in loses the answer. The other side ends it.
+            // Closing a connection while data is arriving would lose the response, so the sender closes it.
             let _ = copy(&mut stream, &mut io::sink(), &object);
         }
         Ok(())
@@ -259,7 +262,7 @@ impl Nodes {
     }
 }
 
-/// Tells a node which of some objects are here.
+/// Tells a node which of these objects are stored here.
 pub(crate) async fn kept(objects: Arc<Objects>, asked: Vec<ObjectRef>) -> Answer {
     let has = move |object: &ObjectRef| {
         let file = objects.file_of(&object.path).ok().flatten();
@@ -269,7 +272,7 @@ pub(crate) async fn kept(objects: Arc<Objects>, asked: Vec<ObjectRef>) -> Answer
     Answer::Kept(kept.unwrap_or_default())
 }
 
-/// Gives an object to a node that lacks it.
+/// Sends an object to a node that lacks it.
 pub(crate) async fn give(objects: Arc<Objects>, head: &[u8], mut stream: Stream) -> Result<()> {
     let object = read_head(head)?;
     let file = objects.file_of(&object.path)?;
@@ -310,7 +313,7 @@ async fn in_time<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> 
     tokio::time::timeout(PIECE_MAX, work).await.unwrap_or_else(|_late| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// A connection for threads that block.
+/// Wraps a connection for blocking threads.
 struct Blocking {
     stream: Stream,
     threads: Handle,

@@ -1,7 +1,7 @@
 //! Transfers the leadership away from a node that cannot write to the object store while another voter can.
 //!
-//! Raft sees nothing wrong with such a leader, although it can neither flush nor, with bucket durability, commit. If the store is down for
-//! all nodes, the leader stays, because it still answers reads and a successor could not begin to serve.
+//! Raft sees nothing wrong with such a leader, although it can neither flush nor, with bucket durability, commit. If the store is
+//! down for all nodes, the leader stays, because it still answers reads and a successor could not begin to serve.
 
 use crate::Cluster;
 use crate::nodes::ask::{Answer, Question, ask_on};
@@ -13,7 +13,7 @@ use quiver_storage::request_counts;
 use std::sync::Weak;
 use std::time::Duration;
 
-/// The time between looks for signs of trouble. A piece of the log that has waited this long is such a sign.
+/// The time between checks for signs of trouble. A piece of the log that has waited this long is such a sign.
 const ROUND: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the node does. It sends no request while the store works.
@@ -49,7 +49,8 @@ async fn step_down_if_cut_off(cluster: &Cluster) {
     }
 }
 
-/// A late answer does not count while other requests succeed. A busy leader would otherwise pass its load on to the next one.
+/// Whether this node's test write fails. A slow test does not count while other requests succeed, or a busy leader would pass its
+/// load on to the next one.
 async fn is_cut_off(cluster: &Cluster) -> bool {
     let successes = request_counts().0;
     cluster

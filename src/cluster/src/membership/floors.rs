@@ -1,6 +1,8 @@
-//! Decides how a copy of a running or crashed node comes back. Such a folder may have forgotten votes and entries. If the other nodes have a
-//! leader, the node learns anew from it. If they have none, as after a whole cluster was copied to new disks, the node asks every voter where its
-//! logs end and votes only above that floor: see `quiver_raft::LogEnd`.
+//! Decides how a copy of a running or crashed node rejoins its cluster.
+//!
+//! Such a data directory may have lost votes and entries. If the other nodes have a leader, the node copies its state from that
+//! leader again. If they have none, as after a whole cluster was copied to new disks, the node asks every voter where its logs
+//! end, and votes only above that floor: see `quiver_raft::LogEnd`.
 
 use crate::Cluster;
 use crate::nodes::Nodes;
@@ -31,7 +33,8 @@ pub(super) fn has_reached(replica: &Replica, floors: &Floors) -> bool {
     floors.iter().all(|(group, floor)| raft.status(*group).is_some_and(|own| LogEnd::of(&own).covers(*floor)))
 }
 
-/// Sets the floors of all groups, and returns them; `None` if the node may not take part yet. If it has to learn anew, it stops.
+/// Sets the floors of all groups and returns them, or `None` if the node may not participate yet. If it has to copy its state
+/// from the leader, the node stops.
 pub(super) async fn set_floors(cluster: &Cluster, nodes: &Nodes) -> Result<Option<Floors>> {
     let (raft, addresses) = (cluster.replica.proposer.raft()?, nodes.other_addresses());
     let mut logs = Vec::new();
@@ -59,7 +62,8 @@ pub(super) async fn set_floors(cluster: &Cluster, nodes: &Nodes) -> Result<Optio
     Ok(Some(floors))
 }
 
-/// The only voter has elected itself already. Returns whether all its learners have answered and have no commit that it lacked then.
+/// The only voter has elected itself already. Returns whether all its learners have answered and have no commit that it lacked
+/// then.
 fn check_against_learners(cluster: &Cluster, nodes: &Nodes, own: &[Status], logs: &[ReplicaLog]) -> bool {
     let Some(inherited) = cluster.history.inherited() else { return false };
     if logs.iter().any(|log| log.commit > inherited.applied(log.group)) {
@@ -72,7 +76,7 @@ fn check_against_learners(cluster: &Cluster, nodes: &Nodes, own: &[Status], logs
     own.iter().all(|own| own.learners.iter().all(|learner| has_answered(own.group, *learner)))
 }
 
-/// The floor of one group, if every voter that any replica knows of has answered and none of them leads.
+/// The floor of one group, if every voter that any replica knows of has answered and none of them is the leader.
 fn floor_of(own: &ReplicaLog, others: &[ReplicaLog]) -> Option<LogEnd> {
     let all: Vec<&ReplicaLog> = others.iter().filter(|log| log.group == own.group).chain([own]).collect();
     let has_answered = |voter| all.iter().any(|log| log.replica == voter);
@@ -83,14 +87,15 @@ fn floor_of(own: &ReplicaLog, others: &[ReplicaLog]) -> Option<LogEnd> {
     all.iter().map(|log| LogEnd { term: log.term, last: log.last }).reduce(LogEnd::join)
 }
 
-/// Whether a node at one of these addresses leads with the support of a quorum.
+/// Whether a node at one of these addresses is the leader, as confirmed by a quorum.
 pub(super) async fn has_leader(endpoint: &Endpoint, addresses: &BTreeSet<String>) -> bool {
     // Earlier releases know this request too, and only a leader that has asked a quorum answers it.
     let request = Question::Unneeded(Vec::new());
     ask_all(endpoint, addresses, &request, |answer| matches!(answer, Answer::Unneeded(_))).await
 }
 
-/// Sends a request to all addresses at once and passes the answers to `is_enough` until that returns true. Returns whether it did.
+/// Sends a request to all addresses concurrently, and passes the responses to `is_enough` until that returns true. Returns
+/// whether it did.
 async fn ask_all(
     endpoint: &Endpoint,
     addresses: &BTreeSet<String>,

@@ -1,4 +1,4 @@
-//! Takes calls of other nodes: who is let in, and who serves what they want.
+//! Accepts connections from other nodes: decides which callers are admitted, and dispatches their requests.
 
 use super::copies;
 use super::floors::replica_logs;
@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 use tokio::io::BufReader;
 
-/// Who takes calls. It does before there is a cluster, so that nodes which start together hear of each other.
+/// The server for RPCs from other nodes. It starts before the cluster is open, so that nodes that start together find each other.
 pub(crate) struct NodeHost {
     pub(crate) nodes: Arc<Nodes>,
     pub(crate) cluster: RwLock<Weak<Cluster>>,
@@ -29,14 +29,15 @@ impl NodeHost {
         self.cluster.read().upgrade().ok_or_else(starting)
     }
 
-    /// Of several processes with one node's identity the last to start may call, and none whose folder is an older copy.
+    /// Of several processes with one node's identity, admits only the last to start, and none whose data directory is an older
+    /// copy.
     fn check_incarnation(&self, hello: &Hello) -> Result<()> {
         let standing = &self.nodes.standing;
         if !standing.is_last(hello)
             && let Some(alive) =
                 self.nodes.reported_address(hello.node).filter(|alive| *alive != hello.address)
         {
-            // It may have moved just now.
+            // The node may just have changed its address.
             let message =
                 format!("nodes {alive} and {} run on copies of the same data directory", hello.address);
             if self.nodes.said.is_due(&message) {
@@ -51,7 +52,8 @@ impl NodeHost {
     }
 
     async fn answer(&self, hello: &Hello, question: Question) -> Answer {
-        // Also while its log is being read: whoever starts at the same time needs to be agreed to.
+        // This is answered even while the log is being read, because a node that starts at the same time needs this one's
+        // consent.
         if matches!(question, Question::Who) && self.nodes.endpoint.cluster() != 0 {
             return Answer::I(self.nodes.node);
         }
@@ -138,7 +140,7 @@ impl Host for NodeHost {
                 format!("node {} belongs to another cluster than node {}", hello.address, endpoint.address());
             return Err(Error::new(SqlState::CONFIG_FILE_ERROR, message));
         }
-        // A node without state has no folder that could be outdated, and is on no list.
+        // A stateless node has no data directory that could be outdated, and is not on the member list.
         if hello.purpose == Purpose::Heartbeats as u8 {
             let message = "query and data nodes need a cluster that shares an object store";
             let is_shared = self.cluster()?.replica.config.object_store.is_some();
@@ -150,7 +152,7 @@ impl Host for NodeHost {
                 hello.address,
                 endpoint.address()
             );
-            // As long as this one may not take part itself, the others say which of the two may.
+            // While this node may not participate itself, the other nodes decide which of the two may.
             let takes_part = self.nodes.standing.takes_part();
             let state = if takes_part { SqlState::OBJECT_IN_USE } else { SqlState::CONFIG_FILE_ERROR };
             return Err(Error::new(state, message));
@@ -165,7 +167,7 @@ impl Host for NodeHost {
         if hello.purpose == Purpose::Session as u8 {
             self.cluster()?.router.require_member(hello)?;
         }
-        // As long as a group has it, it has to take part in its own removal.
+        // A removed node is admitted while any group still has it, because it has to take part in its own removal.
         if cluster.is_ok_and(|cluster| cluster.membership.has_left(hello.node)) {
             let message = format!("node {} was removed from the cluster", hello.address);
             return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -205,7 +207,7 @@ impl Host for NodeHost {
                     }
                     purpose if purpose == Purpose::Frames as u8 => {
                         let raft = self.cluster()?.replica.proposer.raft()?;
-                        // The other side opens a new connection when it has something to say again.
+                        // The peer opens a new connection when it has more frames to send.
                         drop(wire::receive(stream, &raft, || self.nodes.standing.is_last(&hello)).await);
                         Ok(())
                     }

@@ -1,4 +1,4 @@
-//! How a new data folder gets its cluster: it is taken in by one that others have, or one begins here.
+//! Finds the cluster for a new data directory. The node joins an existing cluster, or founds a new one.
 
 use crate::cluster::ownership;
 use crate::nodes::ask::{Answer, Question, ask};
@@ -7,36 +7,37 @@ use quiver_rpc::Endpoint;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Between rounds of questions.
+/// The pause between rounds of requests.
 const RETRY: Duration = Duration::from_millis(300);
-/// So many rounds without an answer are told once.
+/// After this many rounds without success, a warning is logged once.
 const PATIENCE: u32 = 10;
-/// A node whose place is wanted has died if it is not heard of for some seconds: after so many rounds it must be alive.
+/// A node that is to be replaced counts as dead after some seconds of silence. If it is still heard after this many rounds, it is
+/// alive.
 const IN_USE_MAX: u32 = 30;
 
 /// Where a new node belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// Nobody has a cluster, and this node is the one that begins it.
+    /// No other node has a cluster, and this node founds it.
     Nothing,
-    /// To this cluster, under this number, with so many groups.
+    /// The node has joined this cluster, with this replica id and number of groups.
     Cluster { id: u64, replica: ReplicaId, groups: u64 },
 }
 
-/// A node that wants to be taken in.
+/// A node that wants to join a cluster.
 pub(crate) struct Newcomer<'a> {
     pub(crate) endpoint: &'a Endpoint,
     pub(crate) node: NodeId,
-    /// Whom it asks. The first one is where a cluster begins.
+    /// The addresses to ask. The node at the first one founds a new cluster.
     pub(crate) addresses: &'a [String],
-    /// The object store that it was given, and where copies of it go.
+    /// The URL of the node's object store, and its cache directory.
     pub(crate) store: Option<(&'a str, PathBuf)>,
-    /// Whose place it takes, as it was that node itself.
+    /// The node's previous identity, which it replaces.
     pub(crate) instead_of: Option<NodeId>,
 }
 
 impl Newcomer<'_> {
-    /// Whose the object store is; 0 if nobody has marked it yet.
+    /// The cluster that owns the object store: 0 if the store is not marked yet, and `None` if the node has no store.
     async fn store_owner(&self) -> Result<Option<u64>> {
         match &self.store {
             Some((url, cache)) => ownership::owner_of(url, cache).await.map(Some),
@@ -44,9 +45,9 @@ impl Newcomer<'_> {
         }
     }
 
-    /// Asks the other nodes to be taken in, until one answers. The first address is where a cluster begins: if that is this node's own, and each of
-    /// the others answers that it has none, there is nothing to join. Silence proves nothing: a node that has lost its disk must not found a second
-    /// cluster beside the one that it was in.
+    /// Asks the other nodes for admission until one grants it. If the first address is this node's own, and every other node
+    /// answers that it has no cluster, this node founds one. Silence proves nothing: a node that has lost its disk must not found
+    /// a second cluster alongside the one that it was in.
     pub(crate) async fn find_cluster(&self) -> Result<Found> {
         let own = self.endpoint.address();
         let others: Vec<&String> = self.addresses.iter().filter(|address| *address != own).collect();
@@ -68,7 +69,7 @@ impl Newcomer<'_> {
                         return Ok(Found::Cluster { id, replica, groups });
                     }
                     Ok(Answer::Never(why)) => {
-                        // The first node may have marked the store since this one looked.
+                        // The first node may have marked the store since this one read the mark.
                         if owner != Some(0) || self.store_owner().await? == owner {
                             return Err(Error::new(SqlState::CONFIG_FILE_ERROR, why));
                         }
@@ -113,7 +114,7 @@ impl Newcomer<'_> {
     }
 }
 
-/// Asks a node, and the leader if it names one.
+/// Sends a request to a node, and then to the leader if that node redirects to it.
 async fn ask_leader(endpoint: &Endpoint, address: &str, question: &Question) -> Result<Answer> {
     match ask(endpoint, address, question).await? {
         Answer::AskLeader(Some(leader)) => ask(endpoint, &leader, question).await,

@@ -1,5 +1,8 @@
-//! Who belongs to the cluster: the list of nodes in the meta group's state says it, and the leader makes the replicas of all groups agree with
-//! that list, step by step and again after every crash. A node learns first and votes once it has caught up, unless it is a streaming node.
+//! Adds and removes the members of the cluster.
+//!
+//! The member list is part of the meta group's state. The leader reconciles the replicas of all groups with that list, step by
+//! step, and continues after a crash. A node starts as a learner and becomes a voter once it has caught up, unless it is a
+//! streaming node.
 
 use super::Membership;
 use crate::command::{Command, Kind};
@@ -26,7 +29,7 @@ impl Membership {
         own.map_or(0, |member| member.replica.0)
     }
 
-    /// Answers a node that wants to belong to the cluster. The same node may ask again: it gets the same answer.
+    /// Handles a node's request to join the cluster. A node that repeats the request gets the same response.
     pub(super) async fn admit(
         &self,
         nodes: &Nodes,
@@ -94,7 +97,7 @@ impl Membership {
         instead_of: Option<NodeId>,
     ) -> Result<Option<ReplicaId>> {
         nodes.book.learn(node, &address);
-        // The list begins with the node that began the cluster.
+        // The list begins with the node that founded the cluster.
         let own = Member {
             replica: self.own_replica()?,
             address: nodes.endpoint.address().to_owned(),
@@ -112,7 +115,8 @@ impl Membership {
         Ok(self.replica.meta.view().members.get(node).map(|member| member.replica))
     }
 
-    /// A new node at the address of another one stands in for it: that one has lost its disk. So does one that was the other itself.
+    /// Removes the members that a new node replaces: a member at the same address, which has lost its disk, and the node's
+    /// previous identity.
     async fn remove_replaced(&self, nodes: &Nodes, address: &str, instead_of: Option<NodeId>) -> Result<()> {
         let members = self.replica.meta.view().members;
         let is_gone = |node: NodeId, member: &Member| member.address == address || Some(node) == instead_of;
@@ -131,7 +135,7 @@ impl Membership {
         status.map(|status| status.replica).ok_or_else(|| Error::internal("the meta group is not open"))
     }
 
-    /// Writes down what is known of a node, unless that is there already.
+    /// Records a node in the member list, unless its entry is up to date.
     pub(super) async fn put_member(&self, node: NodeId, member: Member) -> Result<Outcome> {
         let members = self.replica.meta.view().members;
         let known = members.get(node).filter(|known| !known.removed);
@@ -143,12 +147,12 @@ impl Membership {
         self.log.propose_meta(&command, Stamp::any_term()).await
     }
 
-    /// Takes a node out of the cluster, dead or alive, for ever; on return its process may be stopped. It may come back on an empty data
-    /// folder as a new one.
+    /// Permanently removes a node from the cluster, whether it is dead or alive. Its process may be stopped once this returns. It
+    /// can join again as a new node, with an empty data directory.
     pub async fn remove_node(&self, number: u64) -> Result<()> {
         let (nodes, node) = self.node_by_number(number)?;
         if node == nodes.node {
-            // Nobody could tell the caller when the next leader has let it go.
+            // The leader cannot remove itself, because it could not tell the caller when its successor has finished the removal.
             let message = format!("node {number} is the leader of the cluster");
             return Err(Error::new(SqlState::OBJECT_IN_USE, message)
                 .with_hint("Transfer the leadership first with SELECT quiver.transfer_leadership(id)."));
@@ -161,14 +165,14 @@ impl Membership {
                 return Err(Error::new(SqlState::OBJECT_IN_USE, message)
                     .with_hint("Keep the node running until it disappears from quiver.nodes."));
             }
-            // Others may be at it, too.
+            // A failure is ignored, because other tasks may be reconciling too.
             let _ = self.reconcile_replicas(nodes).await;
             tokio::time::sleep(REMOVAL_POLL).await;
         }
         Ok(())
     }
 
-    /// Whether a node was removed, and no group has a replica there.
+    /// Whether a node was removed, and no group has a replica on it any more.
     pub(super) fn has_left(&self, node: NodeId) -> bool {
         let members = self.replica.meta.view().members;
         let Some(member) = members.get(node).filter(|member| member.removed) else { return false };
@@ -176,9 +180,9 @@ impl Membership {
         !statuses.iter().any(|status| is_in(status, member.replica))
     }
 
-    /// Refuses what would leave too few nodes to go on, or objects on none.
+    /// Marks a node as removed. Refuses if too few live voters would remain, or if the node may have the only copy of an object.
     async fn remove_member(&self, nodes: &Nodes, node: NodeId, number: ReplicaId) -> Result<()> {
-        // Each of two removals might leave enough, and both together not.
+        // Each of two concurrent removals might leave enough voters, although both together do not.
         let _one_at_a_time = nodes.removing.lock().await;
         let status = self
             .replica
@@ -234,7 +238,7 @@ impl Membership {
         }
     }
 
-    /// One step towards the replicas that the list of nodes asks for.
+    /// Takes one step towards making the groups' replicas match the member list.
     pub(super) async fn reconcile_replicas(&self, nodes: &Nodes) -> Result<()> {
         let members = self.replica.meta.view().members;
         if members.is_empty() {
@@ -248,11 +252,13 @@ impl Membership {
             .filter(|it| it.leads_in.is_some())
             .collect();
         let votes = |status: &Status, replica| status.voters.contains(&replica);
-        // Who votes on the meta group's leader may become it, and must be able to lead the others, too: it votes there last and leaves it first.
+        // A voter of the meta group may become its leader, and must then be able to lead the other groups too. A node therefore
+        // becomes a voter of the meta group last, and leaves it first.
         let (meta, data) = statuses
             .split_first()
             .ok_or_else(|| Error::internal("this node is not the leader of any Raft group"))?;
-        // An even number of votes bears no more losses than the odd one below it, and two less than one: a single new node waits for another.
+        // An even number of voters tolerates no more failures than one voter fewer, and two voters are less available than one. A
+        // single new node therefore stays a learner until another joins.
         let ready = members.present().filter(|(node, member)| {
             statuses.iter().any(|status| status.learners.contains(&member.replica))
                 && !nodes.is_streaming(*node)
@@ -260,7 +266,7 @@ impl Membership {
         });
         let is_even = |status: &Status| status.voters.len().is_multiple_of(2);
         let may_vote = statuses.iter().any(is_even) || ready.count() > 1;
-        // A group takes no number below one that it has had.
+        // A group accepts no replica id below one that it has had.
         let mut ordered: Vec<_> = members.all().collect();
         ordered.sort_by_key(|(_, member)| member.replica);
         for (node, member) in ordered {

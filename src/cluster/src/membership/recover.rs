@@ -1,4 +1,5 @@
-//! When most nodes of a cluster are lost for good: one that is left becomes the only one of a new cluster. What had not reached it is gone.
+//! Recovers from the permanent loss of most nodes, by making a surviving node the only node of a new cluster. Changes that had
+//! not reached that node are lost.
 
 use crate::Cluster;
 use crate::cluster::open::{FIRST_REPLICA, Seat, StoreUse};
@@ -10,8 +11,9 @@ use quiver_raft::{DiskFs, Incarnations};
 use quiver_storage::ObjectRef;
 use std::sync::Arc;
 
-/// Fails if [`recover_as_single_node`] would lose objects of a store outside the data folder: objects that the folder needs are gone, or a
-/// later history has written others. It works on a copy of the log, so after a refusal the folder can still rejoin its cluster.
+/// Fails if [`recover_as_single_node`] would lose objects of a store outside the data directory: either objects that the
+/// directory needs are gone, or a later history has written others. It works on a copy of the log, so after a refusal the node
+/// can still rejoin its cluster.
 pub async fn refuse_lossy_recovery(config: &ClusterConfig) -> Result<()> {
     if config.object_store.is_none() {
         return Ok(());
@@ -41,12 +43,13 @@ pub async fn refuse_lossy_recovery(config: &ClusterConfig) -> Result<()> {
     ))
 }
 
-/// Makes a data folder, whose server must not run, the only node of a new cluster. Returns objects that it lacks: what is in them is lost
-/// unless they are copied from another node's folder. Objects in the store that the folder does not know are kept.
+/// Makes a data directory the only node of a new cluster. Its server must not be running. Returns the objects that it lacks,
+/// whose contents are lost unless they are copied from another node's directory. Objects in the store that the directory does not
+/// know are kept.
 pub async fn recover_as_single_node(config: ClusterConfig) -> Result<Vec<String>> {
     let mut folder = open_filled(&config)?;
     let replica = folder.joined.map_or(FIRST_REPLICA, |joined| joined.replica);
-    // The others must not come back: they know another id.
+    // A new cluster id keeps the other nodes from rejoining.
     let cluster = uuid::Uuid::new_v4().as_u64_pair().0.max(1);
     folder.set_joined(Joined { cluster, replica })?;
     Incarnations::forget(&DiskFs, &folder.raft())?;
@@ -74,7 +77,7 @@ async fn lead_without_others(
     Ok(cluster)
 }
 
-/// Takes the store over, and returns the objects that the manifests name and that are nowhere. Blocks.
+/// Takes the store over, and returns the objects that the manifests name and that cannot be found. Blocks.
 fn gather_objects(cluster: &Cluster) -> Result<Vec<String>> {
     let (objects, not_stored) = (cluster.replica.objects(), cluster.history.take_store_over()?);
     let is_missing = |object: &ObjectRef| -> Result<bool> {

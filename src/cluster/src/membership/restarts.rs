@@ -1,4 +1,5 @@
-//! Whether a node may be restarted: the cluster goes on without it, and nobody waits for what only it has.
+//! Decides whether a node may be restarted, which requires that the cluster stays available without it and without its copy of
+//! the data.
 
 use super::Membership;
 use super::status::LAG_MAX;
@@ -11,13 +12,14 @@ use std::time::Duration;
 
 /// Nodes report twice a second. One that is late may be dead.
 const REPORT_AGE_MAX: Duration = Duration::from_millis(1_500);
-/// How long the leader may take to say: balancers, which ask for something else, wait a second.
+/// How long the leader may take to respond. It is below the one second for which a load balancer's health check waits.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 const ALONE: &str = "no other node can take over";
 
 impl Membership {
-    /// Nodes that cannot be spared now, with the reason: without one of them there would be no majority that answers and has nearly everything.
+    /// The nodes that cannot be spared now, each with the reason. Without such a node, no majority would be responsive and nearly
+    /// caught up.
     pub(super) fn needed_nodes(&self, nodes: &Nodes, statuses: &[Status]) -> BTreeMap<ReplicaId, String> {
         let members = self.replica.meta.view().members;
         let meta = statuses.iter().find(|status| status.group == GroupId::META);
@@ -35,12 +37,12 @@ impl Membership {
         voters.iter().filter_map(|(number, _)| Some((*number, reason(*number)?))).collect()
     }
 
-    /// Whether other nodes have ever joined this one, or it them.
+    /// Whether this node has ever been in a cluster with other nodes.
     pub fn is_one_of_several(&self) -> bool {
         self.replica.nodes.is_some() && !self.replica.meta.view().members.is_empty()
     }
 
-    /// Why this node may not be restarted now; `None`: it may. Asks the leader.
+    /// Asks the leader why this node may not be restarted now. Returns `None` if it may.
     pub async fn needed_because(&self) -> Option<String> {
         let Some(nodes) = &self.replica.nodes else { return Some(ALONE.to_owned()) };
         if self.leadership.is_serving() {
@@ -65,7 +67,7 @@ impl Membership {
 }
 
 impl Nodes {
-    /// Why the others could not count on a node; `None`: they can.
+    /// Why the other nodes cannot rely on a node, or `None` if they can.
     fn unfit_because(&self, node: NodeId, statuses: &[Status]) -> Option<&'static str> {
         let reports = self.reports.lock();
         let known = reports.get(&node).filter(|(at, _)| at.elapsed() < REPORT_AGE_MAX);

@@ -1,4 +1,5 @@
-//! A data folder of a backup's state. A file marks it until everything is there and checked: no server starts on it before.
+//! Restores a backup into a new data directory. A marker file keeps servers from starting on the directory until it is complete
+//! and checked.
 
 use super::recover::recover_as_single_node;
 use crate::backup::{OpenedBackup, Wanted};
@@ -15,25 +16,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Clone, Debug)]
 pub struct RestoreReport {
-    /// The backup.
+    /// The id of the backup.
     pub backup: String,
-    /// The moment that the data is of, in microseconds since 1970.
+    /// The time of the restored data, in microseconds since 1970.
     pub at: u64,
-    /// The moment up to which the log behind the backup is archived. It is later than `at` if later changes were left out.
+    /// The time up to which the log after the backup is archived. It is later than `at` if later changes were left out.
     pub archived_until: u64,
-    /// The next backup in the place, if it is newer than the wanted moment.
+    /// The next backup in the destination, if it is newer than the target time.
     pub next_backup: Option<String>,
-    /// Objects, and their bytes.
+    /// The number of restored objects, and their bytes.
     pub objects: (u64, u64),
     /// The number of tables whose rows were expiring.
     pub expiring_tables: usize,
 }
 
-/// Makes a data folder, that of the only node of a new cluster, from what is in a place with backups. `note` is told how many bytes of how many are
-/// there. The folder must not exist, or be empty; so must the object store, if another one than the folder is to have the objects.
+/// Creates the data directory of a new single-node cluster from a backup destination. `note` is called with the bytes copied so
+/// far and the total. The directory must be empty or not exist. A separate object store, if one is configured, must be empty too.
 pub async fn restore(
     place: &str,
     wanted: Wanted,
@@ -46,7 +47,7 @@ pub async fn restore(
     let restored = fill(place.to_owned(), wanted, config, note).await;
     let ended = match &restored {
         Ok(_) => std::fs::remove_file(target.join(RESTORING)).and_then(|()| File::open(&target)?.sync_all()),
-        // What has been copied is of no use to anybody.
+        // A partial restore is useless.
         Err(_) => clear(&target).and_then(|()| if was_there { Ok(()) } else { std::fs::remove_dir(&target) }),
     };
     let report = restored?;
@@ -81,7 +82,7 @@ async fn fill(
     }
 }
 
-/// Writes everything into a new folder.
+/// Writes the objects and the state of all groups into a new data directory.
 fn write(
     place: &str,
     wanted: &Wanted,
@@ -133,7 +134,7 @@ fn write(
     Ok(report)
 }
 
-/// Takes a folder that is empty, or that a restore has left which did not end.
+/// Prepares the target directory, which must be empty or left by an unfinished restore.
 fn begin(target: &Path) -> Result<()> {
     let begun = std::fs::create_dir_all(target).and_then(|()| {
         if !target.join(RESTORING).exists() && entries(target)?.next().is_some() {
@@ -153,14 +154,14 @@ fn begin(target: &Path) -> Result<()> {
     }
 }
 
-/// What is in a folder, apart from what a file system of its own has.
+/// The entries of a directory, except for the `lost+found` of a mount point.
 fn entries(dir: &Path) -> std::io::Result<impl Iterator<Item = PathBuf>> {
     let found: Vec<PathBuf> =
         std::fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<_>>()?;
     Ok(found.into_iter().filter(|path| path.file_name().is_none_or(|name| name != "lost+found")))
 }
 
-/// Empties a folder; the mark goes last.
+/// Empties a directory, and removes the marker file last.
 fn clear(dir: &Path) -> std::io::Result<()> {
     let (mark, rest): (Vec<PathBuf>, Vec<PathBuf>) =
         entries(dir)?.partition(|path| path.ends_with(RESTORING));

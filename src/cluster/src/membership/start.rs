@@ -1,4 +1,4 @@
-//! Starts a node that others may join or that joins others, and runs what it does for the cluster.
+//! Starts a node that can form a cluster with others, and runs its periodic membership tasks.
 
 use super::consent::{keep_standing, watch_log};
 use super::copies;
@@ -24,11 +24,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Between looks at what the cluster wants of this node.
+/// The interval between rounds of the membership tasks.
 const ROUND: Duration = Duration::from_millis(500);
 
 impl Cluster {
-    /// Opens a data folder as a node among others. A server that is alone leads on return; others follow, or lead later.
+    /// Opens a data directory as a node that can have peers. A sole voter is the leader when this returns. Other nodes start as
+    /// followers.
     pub(crate) async fn open_among_others(
         config: ClusterConfig,
         others: NodesConfig,
@@ -39,7 +40,7 @@ impl Cluster {
         let bound = threads.1.spawn(async move { Endpoint::bind(&rpc, node).await }).await;
         let bound = bound.map_err(|panic| Error::internal(format!("listening: {panic}")))?;
         let (endpoint, listener) = match bound {
-            // The first release took any address, as it listened on none.
+            // The first release accepted any address, because it did not listen on it.
             Err(error)
                 if error.state() == SqlState::CONFIG_FILE_ERROR
                     && others.join.is_empty()
@@ -70,7 +71,7 @@ impl Cluster {
     }
 }
 
-/// Opens a node that others can call already. `found` is its cluster, if it has just been taken in there.
+/// Opens a node whose RPC server is already listening. `found` is its cluster, if it has just joined one.
 async fn open_node(
     config: ClusterConfig,
     folder: Folder,
@@ -121,7 +122,7 @@ async fn open_node(
     Ok(cluster)
 }
 
-/// Tells the leader of this node; on the leader, keeps the groups' replicas what the list of nodes says.
+/// Reports this node's status to the leader. On the leader, also reconciles the groups' replicas with the member list.
 async fn serve_cluster(cluster: Weak<Cluster>) {
     let mut line = None;
     loop {
@@ -156,7 +157,7 @@ async fn serve_cluster(cluster: Weak<Cluster>) {
     }
 }
 
-/// A node that asks to be taken in.
+/// Describes this node for a request to join.
 fn newcomer<'a>(
     config: &'a ClusterConfig,
     endpoint: &'a Endpoint,
@@ -167,16 +168,16 @@ fn newcomer<'a>(
     Newcomer { endpoint, node, addresses, store, instead_of: None }
 }
 
-/// Whether the folder is known to be an older copy, or may be one while the cluster goes on without it. The node has not told its incarnation
-/// yet, so a copy that is started beside its running original does not displace it.
+/// Whether the data directory is known to be an older copy, or may be one while the cluster has a leader without it. The node has
+/// not announced its incarnation yet, so a copy that is started alongside its running original does not displace it.
 async fn must_learn_anew(endpoint: &Endpoint, standing: &Standing, join: &[String]) -> bool {
     let known = join.iter().cloned().chain(standing.addresses());
     let others = known.filter(|address| address != endpoint.address()).collect();
     standing.is_outdated() || standing.needs_floor() && has_leader(endpoint, &others).await
 }
 
-/// The folder is an older copy: the node takes its own place in the cluster as a new one, as it would with an empty disk. Until somebody leads
-/// there, the folder stays what it is.
+/// Rejoins the cluster as a new node that replaces the old identity, as with an empty disk, because the data directory is an
+/// older copy. The directory is left unchanged until a leader admits the node.
 async fn learn_anew(
     config: &ClusterConfig,
     folder: &mut Folder,
@@ -202,19 +203,19 @@ async fn learn_anew(
     Ok(found)
 }
 
-/// A folder that has a cluster keeps it, so the same line serves every start. But one that names nodes of another cluster alone is a mistake
-/// to be told, if they can be asked.
+/// Fails if the reachable `--join` addresses all belong to another cluster, or if one of them rejects this node. A data directory
+/// keeps its cluster, so the same command line works for every start, but one that names only foreign nodes is a mistake.
 async fn refuse_strangers(endpoint: &Endpoint, addresses: &[String]) -> Result<()> {
     let mut refusal = None;
     let others = addresses.iter().filter(|address| *address != endpoint.address());
-    // All at once: the cluster may need this node while another one is cut off.
+    // All nodes are asked concurrently, because the cluster may need this node while another one is unreachable.
     let mut answers: FuturesUnordered<_> = others
         .map(|address| async move { (address, endpoint.call(address, Purpose::Ask as u8, Vec::new()).await) })
         .collect();
     while let Some((address, answer)) = answers.next().await {
         match answer {
             Ok(_) => return Ok(()),
-            // What one of them knows counts, whatever others do not know.
+            // One node's objection counts, even if the others do not know of it.
             Err(error) if [SqlState::SNAPSHOT_TOO_OLD, SqlState::OBJECT_IN_USE].contains(&error.state()) => {
                 return Err(error);
             }

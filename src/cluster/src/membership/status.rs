@@ -1,4 +1,4 @@
-//! What is known of the nodes: they report to the leader, which shows it to whoever asks.
+//! Tracks the status of the nodes. Each reports to the leader, which combines the reports for views and metrics.
 
 use super::Membership;
 use super::keeper::SILENCE_MAX;
@@ -13,51 +13,53 @@ use quiver_rpc::Stream;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// So many entries may be missing in a report of a node that has caught up.
+/// A node counts as caught up if its report lags by at most this many entries.
 pub(super) const LAG_MAX: u64 = 1_024;
 
 /// A node as the leader sees it.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
-    /// The node's number, which no other node ever has; `None` for a node without state.
+    /// The node's number, which is never reused. It is `None` for a stateless node.
     pub number: Option<u64>,
-    /// Where other nodes call it.
+    /// The node's RPC address.
     pub address: String,
-    /// `leader`, `voter`, `learner`, `streaming`, or `leaving` until no group has it any more; `query` or `data` for a node without state.
+    /// `leader`, `voter`, `learner`, `streaming`, or `leaving` until it has left all groups. A stateless node is `query` or
+    /// `data`.
     pub role: &'static str,
-    /// It has been heard of lately.
+    /// Whether the node has reported recently.
     pub is_alive: bool,
-    /// It takes no sessions.
+    /// Whether the node is drained, and accepts no sessions.
     pub is_draining: bool,
-    /// Groups that it leads.
+    /// The number of groups that the node leads.
     pub leads: u64,
-    /// Log entries of all groups that do not take effect there yet.
+    /// The number of committed log entries, in all groups, that the node has not applied yet.
     pub lag: Option<u64>,
-    /// The release that it runs.
+    /// The release that the node runs.
     pub version: String,
-    /// Free bytes where its data folder is.
+    /// The free bytes on the disk of the node's data directory.
     pub disk_free: Option<u64>,
-    /// Objects that it has still to fetch from others.
+    /// The number of objects that the node has yet to fetch from others.
     pub missing_objects: Option<u64>,
-    /// Statements that it has answered since it started, without leading.
+    /// The number of statements that the node has answered as a follower since it started.
     pub follower_reads: Option<u64>,
-    /// Searches that it has answered as a query node since it started.
+    /// The number of searches that the node has answered as a query node since it started.
     pub searches: Option<u64>,
-    /// Merges and index builds that it has done for a leader since it started.
+    /// The number of merges and index builds that the node has run for a leader since it started.
     pub jobs: Option<u64>,
-    /// By how many milliseconds its clock is ahead of the leader's.
+    /// By how many milliseconds the node's clock is ahead of the leader's.
     pub clock_ahead: Option<i64>,
-    /// Why the cluster would not go on if this node were stopped now; `None`: it may be restarted.
+    /// Why the cluster would be unavailable if this node were stopped now, or `None` if it may be restarted.
     pub needed_because: Option<String>,
 }
 
 impl Nodes {
-    /// When a node has reported last.
+    /// When a node last reported.
     pub(super) fn reported_at(&self, node: NodeId) -> Option<Instant> {
         self.reports.lock().get(&node).map(|(at, _)| *at)
     }
 
-    /// The connection has ended on which a node made its last report: it has ended itself, or will report again at once.
+    /// Marks a node as silent, because the connection of its last report has ended. Either the node has stopped, or it will
+    /// report again immediately.
     pub(super) fn note_silence(&self, node: NodeId, reported_at: Option<Instant>) {
         if let Some((at, _)) = self.reports.lock().get_mut(&node)
             && reported_at == Some(*at)
@@ -67,12 +69,12 @@ impl Nodes {
         }
     }
 
-    /// Whether a node has been heard of lately.
+    /// Whether a node has reported recently.
     pub(crate) fn has_reported(&self, node: NodeId) -> bool {
         self.reports.lock().get(&node).is_some_and(|(at, _)| at.elapsed() < SILENCE_MAX)
     }
 
-    /// Whether a node has reported that nearly all of a group's log takes effect there, and that it lacks no object.
+    /// Whether a node has reported that it has applied nearly all of a group's log, and lacks no object.
     pub(super) fn has_caught_up(&self, node: NodeId, group: GroupId, commit: LogIndex) -> bool {
         let reports = self.reports.lock();
         let Some((at, report)) = reports.get(&node) else { return false };
@@ -101,7 +103,7 @@ fn build_report(cluster: &Cluster, nodes: &Nodes) -> Report {
     }
 }
 
-/// Tells the leader of this node, on one connection as long as that node leads. `line` is that connection.
+/// Sends this node's report to the leader. `line` is the connection, which is reused until the leader changes.
 pub(super) async fn report_to_leader(
     cluster: &Cluster,
     nodes: &Nodes,
@@ -124,14 +126,14 @@ pub(super) async fn report_to_leader(
         Answer::Never(why) => {
             nodes.note_refusal(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));
         }
-        // It was refused as long as its old address was thought to be another node's.
+        // An earlier report may have been refused while this node's old address was mistaken for another node's.
         _ => nodes.forget_refusal(),
     }
     Ok(())
 }
 
 impl Membership {
-    /// Writes down addresses and releases that have changed since nodes joined.
+    /// Records the addresses and releases that have changed since the nodes joined.
     pub(super) async fn renew_members(&self, nodes: &Nodes) -> Result<()> {
         let reports: Vec<(NodeId, Report)> = {
             let reports = nodes.reports.lock();
@@ -148,7 +150,7 @@ impl Membership {
         Ok(())
     }
 
-    /// The nodes of the cluster: its replicas, then the nodes without state. Complete on the node that leads.
+    /// The nodes of the cluster: its replicas, then the stateless nodes. The list is complete only on the leader.
     pub fn nodes(&self) -> Vec<NodeStatus> {
         let of_worker = |link: Arc<Link>| {
             let heard = link.heartbeat();
@@ -173,7 +175,7 @@ impl Membership {
         self.replicas().into_iter().chain(self.workers.links().into_iter().map(of_worker)).collect()
     }
 
-    /// The nodes that have the log; the one that is asked alone if there is no other.
+    /// The replicas, or only this node if it has never had peers.
     fn replicas(&self) -> Vec<NodeStatus> {
         let statuses = self.replica.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
         let view = self.replica.meta.view();
@@ -253,14 +255,14 @@ impl Membership {
     }
 }
 
-/// Learns the addresses of nodes that have moved while this one did not run: by those where it was told to look, as long as none leads.
+/// Asks the `--join` addresses who they are while there is no leader, to find nodes that have moved while this one was down.
 pub(super) async fn look_for_nodes(nodes: &Nodes) {
     if nodes.leader.borrow().is_some() {
         return;
     }
     let others = nodes.join.iter().filter(|address| *address != nodes.endpoint.address());
     futures::future::join_all(others.map(|address| async move {
-        // Who is called learns where this node is.
+        // The request also tells the other node this node's address.
         match ask(&nodes.endpoint, address, &Question::Who).await {
             Ok(Answer::I(node)) => nodes.book.learn(node, address),
             Ok(_) => {}

@@ -8,16 +8,17 @@ use quiver_raft::Status;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How long a node that is to stop waits for another one to lead.
+/// How long a node that is about to stop waits for another one to become the leader.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 /// The pause between attempts to hand over.
 const HAND_OVER_RETRY: Duration = Duration::from_millis(50);
-/// How long a transfer of the lead may take, and between tries.
+/// The number of attempts to transfer the leadership, and the pause after each.
 const TRANSFER_TRIES: usize = 50;
 const TRANSFER_WAIT: Duration = Duration::from_millis(100);
 
 impl Membership {
-    /// Hands the lead over to another node that can lead, if there is one. Returns when it does, or after a while.
+    /// Transfers the leadership to another eligible node, if there is one. Returns once this node is no longer the leader, or
+    /// after a timeout.
     pub async fn hand_over(&self) {
         let (Ok(raft), Some(nodes)) = (self.replica.proposer.raft(), &self.replica.nodes) else { return };
         let deadline = Instant::now() + HAND_OVER_MAX;
@@ -29,7 +30,8 @@ impl Membership {
         }
     }
 
-    /// Asks the node that lacks least to take the lead.
+    /// Asks the voter that is best prepared to take over the leadership. Free disk space counts first, then missing objects, then
+    /// lag.
     pub(crate) async fn hand_over_once(&self, nodes: &Nodes) -> Result<()> {
         let raft = self.replica.proposer.raft()?;
         let led: Vec<Status> = self
@@ -60,7 +62,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Hands the lead over to a node, and returns when this one leads no more.
+    /// Transfers the leadership to a node, and returns once this one is no longer the leader.
     pub async fn transfer_leadership(&self, number: u64) -> Result<()> {
         let (nodes, node) = self.node_by_number(number)?;
         let refused = |why: &str| {
@@ -81,7 +83,7 @@ impl Membership {
         for _ in 0..TRANSFER_TRIES {
             for group in self.replica.groups().filter(|group| raft.is_leader(*group)) {
                 match raft.transfer_leader(group, ReplicaId(number)).await {
-                    // An earlier try has had its effect meanwhile.
+                    // An earlier attempt has succeeded meanwhile.
                     Err(error) if error.state() == SqlState::CANNOT_CONNECT_NOW => {}
                     asked => asked?,
                 }
@@ -94,7 +96,7 @@ impl Membership {
         refused("it has not caught up")
     }
 
-    /// Has a node lead nothing and take no sessions, or do so again.
+    /// Drains a node, so that it leads no group and accepts no sessions. With `is_on` false, ends the drain.
     pub async fn drain_node(&self, number: u64, is_on: bool) -> Result<()> {
         let (nodes, node) = self.node_by_number(number)?;
         if node == nodes.node {
@@ -111,7 +113,7 @@ impl Membership {
         let mut stream = nodes.call(node, Purpose::Ask, Vec::new()).await?;
         match ask_on(&mut stream, &Question::Drain(is_on)).await? {
             Answer::Done => {
-                // Its next report says so, too, but the next statement may come sooner.
+                // The node's next report says so too, but the next statement may come sooner.
                 if let Some((_, report)) = nodes.reports.lock().get_mut(&node) {
                     report.is_draining = is_on;
                 }

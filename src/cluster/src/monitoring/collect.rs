@@ -1,5 +1,5 @@
-//! Reads the metrics of this node. The work does not grow with the number of tables, and no label names a database object, because
-//! `/metrics` asks for no login.
+//! Reads the metrics of this node. The work does not grow with the number of tables, and no label names a database object,
+//! because `/metrics` asks for no login.
 
 use super::MetricKind::{Counter, Gauge};
 use super::{MetricKind, Metrics, MetricsSource, Monitoring};

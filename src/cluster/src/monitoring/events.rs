@@ -11,7 +11,7 @@ use std::time::Instant;
 /// The log target of these events. The default filter shows it from the level `info` on.
 pub(crate) const EVENTS: &str = "quiver::cluster";
 
-/// What the log has said so far. Nodes are identified by their numbers.
+/// The state that has been logged so far. Nodes are identified by their numbers.
 #[derive(Debug, Default)]
 pub(crate) struct EventLog {
     /// The term of the last known leader.
@@ -49,7 +49,7 @@ impl EventLog {
             self.led_since = Some(Instant::now());
             tracing::info!(target: EVENTS, node, term, "the leader is reachable again");
         }
-        // Changes that are being replayed are history.
+        // Changes that are only being replayed are not logged.
         if status.applied >= status.commit {
             self.update_members(cluster, nodes, &status);
         }

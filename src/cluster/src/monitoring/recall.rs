@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 /// Results are kept for this many indexes, which bounds the number of time series.
 const INDEXES_MAX: usize = 256;
-/// The reported recall is the mean of this many searches, so that a drop shows however long the node has run.
+/// The reported recall is the mean of this many searches, so that a drop is visible however long the node has run.
 const WINDOW: usize = 100;
 
 /// The results for each index, with the most recently rechecked index last. The copies of a template have the same index oids.

@@ -1,4 +1,5 @@
-//! Questions that nodes ask each other, apart from Raft's: a length u32 and MessagePack with names, and the answer likewise.
+//! The RPCs between nodes, apart from Raft's messages. A request or a response is a length (u32) followed by MessagePack with
+//! field names.
 
 use super::Purpose;
 use quiver_base::{Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState, Term, Timestamp};
@@ -11,48 +12,52 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const BYTES_MAX: usize = 1 << 20;
-/// How long an answer may take. This is longer than a leader waits for the object store, so that it can report an outage.
+/// How long a response may take. This is longer than a leader waits for the object store, so that it can report an outage.
 const ANSWER_MAX: Duration = Duration::from_secs(12);
 
-/// What a node wants to know or have done.
+/// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
-    /// To become a node of the cluster.
+    /// Asks to join the cluster.
     Join {
         node: NodeId,
         address: String,
         release: String,
-        /// The cluster whose object store it was given, if it was given one; 0: one without a mark.
+        /// The cluster that owns the sender's object store, if it has one. It is 0 for a store without a mark.
         store: Option<u64>,
-        /// The node that it was until its folder turned out to be an older copy.
+        /// The sender's identity before its data directory turned out to be an older copy.
         #[serde(default)]
         instead_of: Option<NodeId>,
     },
-    /// What the leader should know of a node; nothing is wanted.
+    /// Reports the sender's status to the leader.
     Report(Report),
-    /// To lead nothing and take no sessions, or to do so again.
+    /// Drains the node, so that it leads no group and accepts no sessions, or ends the drain.
     Drain(bool),
-    /// Who answers at this address.
+    /// Asks for the id of the node at this address.
     Who,
-    /// Which of these objects the node has, durably. Nodes of version 0.1.0 hang up on this question and on those below.
+    /// Asks which of these objects the node has durably. Nodes of version 0.1.0 close the connection on this request and those
+    /// below.
     Kept(Vec<ObjectRef>),
-    /// Of objects that the asker has and none of its manifests names: which the leader does not need either.
+    /// Asks which of these objects the leader does not need either. The sender has them, but none of its manifests names them.
     Unneeded(Vec<String>),
-    /// Why the asker may not be restarted now.
+    /// Asks why the sender may not be restarted now.
     AmINeeded,
-    /// What a statement on the asker that begins now has to see of a group, and whether the asker wants a read lease.
+    /// Asks for the read snapshot of a group that a statement beginning now on the sender must see. The flag requests a read
+    /// lease.
     Cut(GroupId, bool),
-    /// To void all read leases that the node has or has asked for. It confirms by saying who it is.
+    /// Revokes all read leases that the node holds or has requested. The node confirms with its id.
     GiveUpReadLeases,
     /// A request for the node's [`crate::SessionService`].
     Sessions(String),
-    /// Where the node's logs end. The asker runs on a copied data folder. Earlier releases hang up on this request.
+    /// Asks where the node's logs end. The sender runs on a copied data directory. Earlier releases close the connection on this
+    /// request.
     Logs,
-    /// To write a test object to the object store. The answer is `Done` if that works. Earlier releases hang up on this request.
+    /// Asks the node to write a test object to the object store. The response is `Done` if that works. Earlier releases close the
+    /// connection on this request.
     TestStore,
 }
 
-/// A node's replica of one group, for a node that runs on a copied data folder.
+/// Describes a node's replica of one group, for a node that runs on a copied data directory.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ReplicaLog {
     pub(crate) group: GroupId,
@@ -66,30 +71,30 @@ pub(crate) struct ReplicaLog {
     pub(crate) commit: LogIndex,
 }
 
-/// What a node tells of itself.
+/// A node's status report to the leader.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) address: String,
     pub(crate) release: String,
-    /// What takes effect there, by group.
+    /// The last applied entry of each group.
     pub(crate) applied: BTreeMap<GroupId, LogIndex>,
-    /// Objects of that state which it has not fetched yet.
+    /// The number of objects in the applied state that the node has not fetched yet.
     pub(crate) missing_objects: u64,
     pub(crate) disk_free: u64,
-    /// How much of it rows are to leave alone.
+    /// The part of the free disk space that rows must not use.
     #[serde(default)]
     pub(crate) disk_reserve: Option<u64>,
     pub(crate) is_draining: bool,
-    /// Statements that it has answered without leading; `None` from a release that does not count them.
+    /// The number of statements that the node has answered as a follower. It is `None` from a release that does not count them.
     #[serde(default)]
     pub(crate) follower_reads: Option<u64>,
-    /// Something in its log cannot take effect there.
+    /// Whether the node has failed to apply an entry of its log.
     #[serde(default)]
     pub(crate) has_failed: bool,
-    /// It has processor time and disk space to spare for a merge or an index build.
+    /// Whether the node has CPU time and disk space to spare for a merge or an index build.
     #[serde(default)]
     pub(crate) takes_jobs: bool,
-    /// Merges and index builds that it has done for a leader since it started.
+    /// The number of merges and index builds that the node has run for a leader since it started.
     #[serde(default)]
     pub(crate) jobs: Option<u64>,
     /// Scans of tables and indexes since its last report, by oid.
@@ -98,36 +103,37 @@ pub(crate) struct Report {
     /// The sender's time in milliseconds since 1970.
     #[serde(default)]
     pub(crate) clock: Option<i64>,
-    /// It is to stay a learner. It also claims to miss an object, so that a leader of an earlier release does not promote it either.
+    /// Whether the node must stay a learner. It then also claims to lack an object, so that a leader of an earlier release does
+    /// not promote it either.
     #[serde(default)]
     pub(crate) is_streaming: bool,
 }
 
-/// What it hears.
+/// The response to a request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Done,
-    /// It belongs to the cluster.
+    /// The sender is now a member of the cluster.
     Joined {
         cluster: u64,
         replica: ReplicaId,
-        /// The meta group included.
+        /// The number of groups, including the meta group.
         groups: u64,
     },
-    /// Only the leader can say; here is its address, if it is known.
+    /// Only the leader can answer. The value is its address, if that is known.
     AskLeader(Option<String>),
-    /// This node answers.
+    /// The id of the responding node.
     I(NodeId),
-    /// The node whose place is wanted runs.
+    /// The node that the sender wants to replace is still running.
     InUse(String),
     /// The node that was asked has no cluster either.
     NoCluster,
-    /// No, and not later.
+    /// The request is refused, and retrying will not help.
     Never(String),
-    /// For each object, in their order.
+    /// Whether the node has each object, in the order of the request.
     Kept(Vec<bool>),
     Unneeded(Vec<String>),
-    /// Why; `None`: it may be restarted.
+    /// Why the sender may not be restarted, or `None` if it may.
     Needed(Option<String>),
     /// A version of the catalog, a timestamp that belongs to it, and the length of a read lease on both.
     Cut(u64, Timestamp, Duration),
@@ -135,13 +141,13 @@ pub(crate) enum Answer {
     Logs(Vec<ReplicaLog>),
 }
 
-/// Asks one question.
+/// Sends one request on a new connection.
 pub(crate) async fn ask(endpoint: &Endpoint, address: &str, question: &Question) -> Result<Answer> {
     let mut stream = endpoint.call(address, Purpose::Ask as u8, Vec::new()).await?;
     ask_on(&mut stream, question).await
 }
 
-/// Asks a question on a connection that others may follow on.
+/// Sends a request on a connection that can be reused afterwards.
 pub(crate) async fn ask_on(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     question: &Question,
@@ -155,12 +161,12 @@ pub(crate) async fn ask_on(
 
 /// Writes one message.
 pub(crate) async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T) -> Result<()> {
-    // In one piece: each write is a packet, and wakes the other side.
+    // The message is written in one call, because each write is a packet and wakes the peer.
     stream.write_all(&encoded(message)?).await.map_err(lost)?;
     stream.flush().await.map_err(lost)
 }
 
-/// A message after its length.
+/// Encodes a message, prefixed with its length.
 pub(crate) fn encoded<T: Serialize>(message: &T) -> Result<Vec<u8>> {
     let mut bytes = vec![0; 4];
     rmp_serde::encode::write_named(&mut bytes, message)
@@ -175,7 +181,7 @@ pub(crate) async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unp
     read_up_to(stream, BYTES_MAX).await
 }
 
-/// As [`read`], for messages of up to `bytes_max`.
+/// Like [`read`], for messages of up to `bytes_max`.
 pub(crate) async fn read_up_to<T: DeserializeOwned>(
     stream: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,

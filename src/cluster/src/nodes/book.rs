@@ -1,4 +1,4 @@
-//! Where other nodes are called: as the log says, and as they say themselves when they call.
+//! Keeps the RPC addresses of the other nodes. They come from the member list, and from the nodes themselves when they connect.
 
 use parking_lot::RwLock;
 use quiver_base::NodeId;
@@ -13,12 +13,12 @@ impl AddressBook {
         self.0.read().get(&node).cloned()
     }
 
-    /// All that are known.
+    /// All known addresses.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.0.read().values().cloned().collect()
     }
 
-    /// What the list of nodes says, which may be older than what the node has said itself.
+    /// Adds an address from the member list, unless one is known. The list may be older than what the node has said itself.
     pub(crate) fn learn_unless_known(&self, node: NodeId, address: &str) {
         if !self.0.read().contains_key(&node) {
             self.learn(node, address);

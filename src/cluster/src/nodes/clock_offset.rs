@@ -1,15 +1,15 @@
 //! Estimates how far another node's clock is ahead of this one's, from the times in its messages.
 //!
-//! A message that waited, for example because either process was frozen, makes its sender's clock seem behind. Such a reading counts only
-//! after later messages have confirmed it. No delay can make a clock seem ahead.
+//! A message that waited, for example because either process was frozen, makes its sender's clock seem behind. Such a reading
+//! counts only after later messages have confirmed it. No delay can make a clock seem ahead.
 
 use std::time::{Duration, Instant};
 
-/// Clocks that differ by more milliseconds are reported. A message normally takes much less.
+/// Clocks that differ by more than this many milliseconds are reported. A message normally takes much less time.
 pub(super) const APART_MAX_MS: i64 = 1_000;
-/// Readings that differ by no more milliseconds agree.
+/// Two readings agree if they differ by at most this many milliseconds.
 const AGREEMENT_MS: u64 = 500;
-/// Messages that have queued up are read at once, so a reading confirms another only after this time.
+/// Messages that have queued up are read in a burst, so a reading confirms another only after this time.
 const SPACING: Duration = Duration::from_millis(250);
 const CONFIRMATIONS: u32 = 3;
 
@@ -33,7 +33,7 @@ pub(crate) fn clock_ms() -> i64 {
 }
 
 impl ClockOffset {
-    /// Takes the time of a message that has just been read. Earlier releases send none.
+    /// Records the timestamp of a message that has just been read. Earlier releases send none.
     pub(crate) fn observe(&mut self, sent_ms: Option<i64>) {
         let Some(ahead_ms) = sent_ms.map(|sent| sent.saturating_sub(clock_ms())) else { return };
         let confirmations = match &self.doubted {

@@ -1,8 +1,8 @@
-//! The errors of a node that has waited for a leader in vain.
+//! The errors of a node whose wait for a leader has timed out.
 
 use quiver_base::{Error, SqlState};
 
-/// The cause of an error that says that no leader can be reached, so that there is no point in passing the statement on.
+/// Marks an error as caused by an unreachable leader, in which case there is no point in forwarding the statement.
 #[derive(Debug)]
 pub struct Leaderless;
 
@@ -15,7 +15,7 @@ impl Leaderless {
             .with_source(Leaderless)
     }
 
-    /// Whether it is the cause of this error.
+    /// Whether an error has this cause.
     pub fn has_caused(error: &Error) -> bool {
         std::error::Error::source(error).is_some_and(|cause| cause.is::<Leaderless>())
     }

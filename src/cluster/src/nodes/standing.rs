@@ -1,5 +1,5 @@
-//! Whether this node may take part in its cluster, and which others may: a folder that was restored from an older copy must not vote. The rules
-//! are those of [`Incarnations`].
+//! Tracks whether this node and the others may participate in the cluster. A data directory that was restored from an older copy
+//! must not vote. The rules are those of [`Incarnations`].
 
 use crate::folder::{Folder, stamp};
 use parking_lot::{Mutex, RwLock};
@@ -11,15 +11,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// This node's standing, and what it knows of others'.
+/// Whether this node may participate, and the incarnations of the other nodes.
 pub(crate) struct Standing {
     incarnations: Mutex<Incarnations>,
-    /// The token of each other node's last start: asked for every frame, which must not wait until a start is written down.
+    /// The token of each other node's last start. It has its own lock, because it is checked for every frame, which must not wait
+    /// while a start is written to disk.
     last: RwLock<BTreeMap<NodeId, u64>>,
     takes_part: AtomicBool,
-    /// The folder with the stamp, locked while the stamp is renewed; `None` once the node has stopped.
+    /// The directory with the stamp, locked while the stamp is renewed. It is `None` once the node has stopped.
     stamped: Mutex<Option<PathBuf>>,
-    /// Why the node cannot go on.
+    /// Why the node cannot continue.
     failure: Mutex<Option<Error>>,
 }
 
@@ -30,14 +31,14 @@ impl std::fmt::Debug for Standing {
 }
 
 impl Standing {
-    /// Begins another start of the node whose folder this is, and has the endpoint tell it.
+    /// Begins a new incarnation of the node with this data directory, and makes the endpoint announce it.
     pub(crate) fn begin(folder: &Folder, endpoint: &Endpoint) -> Result<Standing> {
         let token = uuid::Uuid::new_v4().as_u64_pair().0;
         let is_put_back = stamp::is_put_back(&folder.raft());
         let begin =
             || Incarnations::begin(Arc::new(DiskFs), &folder.raft(), folder.made(), is_put_back, token);
         let incarnations = match begin() {
-            // What is kept for the log is there for a start, too. The log keeps as much again once there is room.
+            // A start may use the space that is reserved for the log. The log reserves it again once there is room.
             Err(error) if error.state() == SqlState::DISK_FULL => {
                 folder.give_up_reserve()?;
                 begin()?
@@ -60,27 +61,27 @@ impl Standing {
         endpoint.set_incarnation(own.number, own.token);
     }
 
-    /// Whether the others have agreed that the node votes and answers. As long as they have not, nothing of Raft's comes in or goes out.
+    /// Whether the other nodes have agreed that this one participates. Until they have, it sends and receives no Raft messages.
     pub(crate) fn takes_part(&self) -> bool {
         self.takes_part.load(Ordering::Acquire)
     }
 
-    /// Whether the folder is an older copy, as far as is known here.
+    /// Whether the data directory is known to be an older copy.
     pub(crate) fn is_outdated(&self) -> bool {
         self.incarnations.lock().is_outdated()
     }
 
-    /// Whether the folder is a copy of a running or crashed node: see `membership::floors`.
+    /// Whether the data directory is a copy of a running or crashed node: see `membership::floors`.
     pub(crate) fn needs_floor(&self) -> bool {
         self.incarnations.lock().needs_floor()
     }
 
-    /// The logs have reached their floors.
+    /// Records that the logs have reached their floors.
     pub(crate) fn reach_floor(&self) -> Result<()> {
         self.incarnations.lock().reach_floor()
     }
 
-    /// Makes copies of the folder that were taken before now recognisable. Blocks.
+    /// Renews the stamp, so that earlier copies of the data directory can be recognised. Blocks.
     pub(crate) fn renew_stamp(&self, is_durable: bool) {
         if let Some(dir) = &*self.stamped.lock()
             && let Err(error) = stamp::renew(dir, is_durable)
@@ -90,7 +91,7 @@ impl Standing {
         }
     }
 
-    /// What a started node waits for.
+    /// Explains what a node that has started, but does not participate yet, is waiting for.
     pub(crate) fn lack(&self) -> &'static str {
         if self.needs_floor() {
             "This node's data directory was copied from a running or crashed node, so it may lack votes \
@@ -108,17 +109,17 @@ impl Standing {
         }
     }
 
-    /// How many others have to agree where so many vote.
+    /// How many other nodes have to agree in a group with this many voters.
     pub(crate) fn needed(&self, voters: usize) -> usize {
         self.incarnations.lock().needed(voters)
     }
 
-    /// Where others were last heard of.
+    /// The last known addresses of the other nodes.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.incarnations.lock().addresses().map(str::to_owned).collect()
     }
 
-    /// Enough others have agreed.
+    /// Records that enough other nodes have agreed.
     pub(crate) fn confirm(&self) -> Result<()> {
         self.renew_stamp(true);
         self.incarnations.lock().confirm()?;
@@ -126,7 +127,8 @@ impl Standing {
         Ok(())
     }
 
-    /// Lets copies that are taken before be told apart, once others have heard of it. Forgets nodes that do not belong to the cluster.
+    /// Raises the incarnation number, so that earlier copies are detected once other nodes have seen it. Forgets the nodes that
+    /// do not belong to the cluster.
     pub(crate) fn raise(&self, endpoint: &Endpoint, belongs: impl Fn(NodeId) -> bool) -> Result<()> {
         let mut incarnations = self.incarnations.lock();
         incarnations.raise(belongs)?;
@@ -136,7 +138,7 @@ impl Standing {
         Ok(())
     }
 
-    /// The node has stopped, and promises nothing more.
+    /// Records that the node has stopped, and will acknowledge nothing more.
     pub(crate) fn close(&self) -> Result<()> {
         if self.takes_part() {
             self.renew_stamp(true);
@@ -145,7 +147,8 @@ impl Standing {
         self.incarnations.lock().close()
     }
 
-    /// The node takes part no more, for this reason. If its folder is an older copy, its next start learns anew.
+    /// Stops participating, for this reason. If the data directory is an older copy, the next start copies the state from the
+    /// leader.
     pub(crate) fn fail(&self, cause: Error) {
         self.takes_part.store(false, Ordering::Release);
         if cause.state() == SqlState::SNAPSHOT_TOO_OLD
@@ -160,16 +163,16 @@ impl Standing {
         self.failure.lock().get_or_insert(cause);
     }
 
-    /// Why the node cannot go on, if it cannot.
+    /// Why the node cannot continue, if it has failed.
     pub(crate) fn failure(&self) -> Option<Error> {
         self.failure.lock().clone()
     }
 
-    /// Notes which start of another node calls. 72000 if a later one is known.
+    /// Records the incarnation of a calling node. Fails with 72000 if a later one is known.
     pub(crate) fn hear(&self, hello: &Hello) -> Result<()> {
         let Some((number, token)) = hello.incarnation else { return Ok(()) };
         let said = Incarnation { number, token };
-        // Who cannot write it down must not let it in, and says nothing about the other.
+        // A node that cannot store the incarnation must not admit the caller, but its error must not blame the caller.
         let unable = |error: Error| match error.state() {
             SqlState::DISK_FULL => error,
             _ => Error::new(SqlState::CANNOT_CONNECT_NOW, error.message().to_owned()),
@@ -183,7 +186,7 @@ impl Standing {
         Err(Error::new(SqlState::SNAPSHOT_TOO_OLD, message))
     }
 
-    /// Whether no later start of a node is known than the one that calls.
+    /// Whether the caller is the latest known incarnation of its node.
     pub(crate) fn is_last(&self, hello: &Hello) -> bool {
         let Some((_, token)) = hello.incarnation else { return true };
         self.last.read().get(&hello.node).is_none_or(|last| *last == token)

@@ -1,5 +1,7 @@
-//! Raft's frames on their way to other nodes: a connection to each, and a queue before it that is bounded in bytes. What finds no room or no
-//! connection is dropped, as Raft expects of any network: a dead or slow node costs the others nothing.
+//! Carries Raft's frames to the other nodes, with a connection to each and a queue that is bounded in bytes.
+//!
+//! A frame is dropped if the queue is full or there is no connection, which Raft expects of any network. A dead or slow node
+//! therefore does not delay the others.
 
 use super::{Nodes, Purpose};
 use bytes::Bytes;
@@ -15,11 +17,11 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
 use tokio::sync::mpsc;
 
-/// What may wait for one node.
+/// The most bytes that may wait in one queue.
 const QUEUE_BYTES_MAX: usize = 64 << 20;
-/// Larger frames are snapshots, which must not be in the way of heartbeats.
+/// Larger frames are snapshots. They get their own connection, so that they do not delay heartbeats.
 const LARGE_BYTES: usize = 16 << 20;
-/// Between tries to reach a node.
+/// The pause between attempts to reach a node.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Sends frames to other nodes.
@@ -28,7 +30,7 @@ pub(crate) struct NodeWire {
     lines: Mutex<HashMap<(NodeId, bool), Line>>,
 }
 
-/// The queue before a connection.
+/// The send queue of a connection.
 struct Line {
     frames: mpsc::UnboundedSender<Bytes>,
     queued: Arc<AtomicUsize>,
@@ -56,7 +58,7 @@ impl Wire for NodeWire {
         let mut lines = self.lines.lock();
         let line = lines.entry((to, frame.len() > LARGE_BYTES)).or_insert_with(|| self.line(to));
         let (bytes, waiting) = (frame.len(), line.queued.load(Ordering::Relaxed));
-        // One that is larger than the queue still passes when nothing waits.
+        // A frame that is larger than the limit is still accepted if the queue is empty.
         if waiting > 0 && waiting + bytes > QUEUE_BYTES_MAX {
             return;
         }
@@ -64,13 +66,13 @@ impl Wire for NodeWire {
         let _stopping = line.frames.send(frame);
     }
 
-    /// Whether a snapshot is on its way there. Smaller ones are gone long before Raft would ask.
+    /// Whether a large snapshot is being sent to the node. Smaller ones have been sent long before Raft would ask.
     fn is_sending(&self, to: NodeId) -> bool {
         self.lines.lock().get(&(to, true)).is_some_and(|line| line.queued.load(Ordering::Relaxed) > 0)
     }
 }
 
-/// Takes frames from a queue to a node.
+/// Sends the frames of one queue to a node.
 struct Carrier {
     to: NodeId,
     nodes: Arc<Nodes>,
@@ -94,7 +96,7 @@ impl Carrier {
             };
             if !written {
                 stream = None;
-                // What has waited meanwhile is old by the time that somebody answers.
+                // The queued frames would be stale by the time that the node responds.
                 while let Ok(frame) = self.waiting.try_recv() {
                     self.settle(frame.len());
                 }
@@ -124,7 +126,7 @@ impl Carrier {
         }
     }
 
-    /// Writes a frame and all that wait behind it.
+    /// Writes a frame, and all that are queued after it.
     async fn write(&mut self, stream: &mut BufWriter<Stream>, frame: Bytes) -> io::Result<()> {
         let mut next = Some(frame);
         while let Some(frame) = next {
@@ -146,7 +148,7 @@ impl Carrier {
     }
 }
 
-/// Hands another node's frames to Raft until the connection ends, or one may not come in any more.
+/// Passes another node's frames to Raft, until the connection ends or `may_come_in` returns false.
 pub(crate) async fn receive(
     mut stream: Stream,
     raft: &RaftNode,
@@ -154,7 +156,7 @@ pub(crate) async fn receive(
 ) -> Result<(), io::Error> {
     loop {
         let length = stream.read_u32_le().await?;
-        // Room grows with what arrives, not with what a length promises.
+        // The buffer grows with the bytes that arrive, because the announced length is not trusted.
         let mut frame = Vec::new();
         let read = (&mut stream).take(u64::from(length)).read_to_end(&mut frame).await?;
         if read != length as usize {

@@ -1,4 +1,4 @@
-//! Backups of a simulated cluster. Each is read back, and must show what a strong read at its moment could have seen.
+//! Takes backups of a simulated cluster. Each is read back, and must show what a strong read at its time could have seen.
 
 use super::Directory;
 use super::history::{History, Read, Seen};
@@ -15,7 +15,7 @@ use std::time::Duration;
 /// The time between two backups, and the longest that one may take.
 const PAUSE: Duration = Duration::from_millis(1_500);
 
-/// Goes on until a backup that began after `end` has succeeded.
+/// Takes backups until one that began after `end` has succeeded.
 pub(super) async fn take(
     directory: Directory,
     clock: SimulatedClock,

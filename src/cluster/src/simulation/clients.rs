@@ -1,6 +1,8 @@
-//! Clients of a simulated cluster. A table of accounts, each with money and the names of the transactions that changed it: money goes
-//! from one to another, accounts get other keys, some changes come with one of the catalog, and the table is rewritten. Each client is a
-//! session that writes on the leader and reads all accounts on any node, at another consistency level each time.
+//! The clients of a simulated cluster.
+//!
+//! They work on a table of accounts, each with a balance and the names of the transactions that changed it. Transactions transfer
+//! money, change an account's key, change the catalog together with a row, or rewrite the table. Each client is a session that
+//! writes on the leader, and reads all accounts on any node at a random consistency level.
 
 use super::Directory;
 use super::history::{CATALOG_MARK, History, Outcome, Read, Seen, Write};
@@ -24,7 +26,7 @@ pub(super) struct Client {
     pub(super) reads_percent: u64,
     /// Whether some of its transactions replace the table by a clone or by an import.
     pub(super) clones: bool,
-    /// The session's token.
+    /// The session's token: the newest read snapshot that it has seen.
     pub(super) seen: Cut,
     pub(super) dice: Dice,
     pub(super) clock: SimulatedClock,
@@ -34,17 +36,17 @@ pub(super) struct Client {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Deed {
-    /// From one account to another.
+    /// Transfers this amount from one account to another.
     Transfer(i64),
-    /// An account goes, and comes back under another key.
+    /// Deletes an account, and inserts it again under this key.
     Move(i64),
-    /// A change of an account with one of the catalog.
+    /// Changes an account and the catalog.
     Comment,
-    /// A change of an account and of the catalog that moves all accounts to new shards.
+    /// Changes an account and the catalog, and moves all accounts to new shards.
     Rewrite,
-    /// The same, but the new shards are clones that share the objects of the dropped ones.
+    /// Like `Rewrite`, but the new shards are clones that share the objects of the dropped ones.
     Clone,
-    /// The same, but the new shards are clones of an import of several segments, whose own shards are dropped.
+    /// Like `Rewrite`, but the new shards are clones of an import of several segments, whose own shards are dropped.
     Import,
 }
 
@@ -55,7 +57,7 @@ impl Deed {
 }
 
 impl Client {
-    /// Works until all trouble is over and one more transaction has committed.
+    /// Runs until the faults have ended and one more transaction has committed.
     pub(super) async fn work(mut self, end: Duration) {
         for count in 1.. {
             let is_over = self.clock.now() >= end;
@@ -79,7 +81,7 @@ impl Client {
             }
             self.clock.sleep(Duration::from_millis(self.dice.below(150))).await;
         }
-        // What is there in the end.
+        // Reads the final state.
         while !self.read(Consistency::Strong).await {
             self.clock.sleep(Duration::from_millis(50)).await;
         }
@@ -96,7 +98,7 @@ impl Client {
             return false;
         };
         let reads = Reads { consistency, seen: self.seen, since: Some(now()) };
-        // Some statements are slow to get from their cut to their table.
+        // Some statements take long between getting their read snapshot and reading their table.
         let planning = Duration::from_millis(if self.dice.chance(10) { self.dice.below(300) } else { 0 });
         let (began, clock) = (self.clock.now(), &self.clock);
         let statement = async {
@@ -139,7 +141,7 @@ impl Client {
             1 | 18.. if self.clones => Deed::Clone,
             16..=17 if self.clones => Deed::Import,
             1..=2 => Deed::Comment,
-            // Often to a key that another account has.
+            // The new key often belongs to another account.
             3..=8 => Deed::Move(self.dice.below(12) as i64),
             _ => Deed::Transfer(self.dice.below(20) as i64),
         };
@@ -168,7 +170,7 @@ impl Client {
     }
 }
 
-/// Whether an error says that nothing has happened.
+/// Whether an error guarantees that the transaction had no effect.
 fn is_refusal(error: &Error) -> bool {
     error.state().is_retryable() || error.state() == SqlState::UNIQUE_VIOLATION
 }
@@ -189,13 +191,13 @@ async fn next_value(cluster: &Arc<Cluster>) -> Result<i64> {
     cluster.sequences.next_value(0, database.id, *sequence.ok_or_else(missing)?).await
 }
 
-/// `money;name,name`.
+/// Adds money and a transaction's name to an account, whose format is `money;name,name`.
 fn renamed(account: &str, money: i64, name: &str) -> String {
     let (old, names) = account.split_once(';').unwrap();
     format!("{};{names},{name}", old.parse::<i64>().unwrap() + money)
 }
 
-/// Commits a transaction, and returns a cut that has it.
+/// Commits a transaction, and returns a read snapshot that includes it.
 pub(super) async fn change(
     cluster: Arc<Cluster>,
     options: TxnOptions,
@@ -275,7 +277,7 @@ pub(super) async fn change(
 }
 
 async fn replace_by_clone(txn: &mut Txn, table: &Arc<Table>) -> Result<()> {
-    // The first clone gets no table, so it is dropped without the loss of anything that the second needs.
+    // The first clone belongs to no table, so it is dropped. That must not delete anything that the second clone needs.
     let mut clone = table.clone();
     for _ in 0..2 {
         let shards = txn.new_shards(table.schema, table.shards.len());
@@ -310,7 +312,7 @@ fn sequence(id: TableId) -> Sequence {
     }
 }
 
-/// Makes the table with its accounts and a sequence, in one transaction.
+/// Creates the table with its accounts and a sequence, in one transaction.
 pub(super) async fn create_table(directory: Directory, clock: SimulatedClock) -> Cut {
     loop {
         if let Some(cluster) = ready(&directory).pop() {
@@ -332,7 +334,7 @@ pub(super) async fn create_table(directory: Directory, clock: SimulatedClock) ->
     }
 }
 
-/// Appends to both groups now and then, until nobody wants it any more.
+/// Appends to both groups periodically, until the task is aborted.
 pub(super) async fn touch(directory: Directory, clock: SimulatedClock) {
     loop {
         if let Some(cluster) = ready(&directory).pop() {

@@ -1,7 +1,7 @@
-//! What a simulated node does because it follows: it asks the leader for cuts, and gives up read leases.
+//! Simulates a follower's RPCs: it requests read snapshots from the leader, and gives up read leases.
 //!
-//! The question takes a path of its own, which partitions do not cut, to any node that believes that it leads. That is harder than a real network:
-//! a follower learns of cuts that it cannot apply, and a deposed leader keeps being asked.
+//! The requests take a separate path, which partitions do not affect, to any node that believes that it is the leader. That is
+//! harsher than a real network: a follower learns of read snapshots that it cannot apply, and a deposed leader keeps being asked.
 
 use super::Directory;
 use super::node::{Machine, ready};
@@ -12,12 +12,12 @@ use quiver_raft::testing::{Dice, SimulatedClock};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a node renews the cut for statements that ask nobody.
+/// How often a node renews the read snapshot for statements that do not ask the leader.
 const ROUND: Duration = Duration::from_millis(500);
-/// How long a question may wait for its answer.
+/// How long a request may wait for its response.
 const PATIENCE: Duration = Duration::from_millis(300);
 
-/// Connects a node to the others, and renews its cuts until it ends.
+/// Connects a node to the others, and renews its read snapshots until it stops.
 pub(super) fn start(id: NodeId, machine: &Machine, directory: &Directory, clock: SimulatedClock, dice: Dice) {
     let (directory, dice, line_clock) =
         (Arc::downgrade(directory), Arc::new(Mutex::new(dice)), clock.clone());

@@ -1,5 +1,8 @@
-//! What clients did and saw, and whether it makes sense. Every read sees whole transactions, in the catalog and in the rows, and in one order.
-//! It sees all that its session has written or seen, and all that anybody had been told before it began, less the staleness that its level allows.
+//! Records what clients did and saw, and checks it for consistency.
+//!
+//! Every read must see whole transactions, in the catalog and in the rows, and all reads must agree on their order. A read must
+//! see everything that its session has written or seen. It must also see everything that any client had been told before the read
+//! began, apart from the staleness that its level allows.
 
 use super::clients::ACCOUNTS;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +12,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Outcome {
     Done,
-    /// Certainly not, and why.
+    /// The transaction certainly did not commit, for this reason.
     Refused(String),
     Unknown,
 }
@@ -27,7 +30,7 @@ pub(super) struct Seen {
 #[derive(Default, Hash)]
 pub(super) struct History {
     writes: BTreeMap<String, Write>,
-    /// In the order in which they ended.
+    /// The reads, in the order in which they ended.
     reads: Vec<Read>,
     values: BTreeSet<i64>,
 }
@@ -37,7 +40,7 @@ pub(super) struct Write {
     pub(super) session: u64,
     pub(super) began: Duration,
     pub(super) ended: Duration,
-    /// How many accounts it changes.
+    /// How many accounts the transaction changes.
     pub(super) rows: usize,
     pub(super) outcome: Outcome,
 }
@@ -53,7 +56,7 @@ pub(super) struct Read {
 }
 
 impl Read {
-    /// It has to see whatever any session had been told before this time.
+    /// The read must see everything that any session had been told before this time.
     fn floor(&self) -> Duration {
         self.began.saturating_sub(self.staleness_max)
     }
@@ -71,12 +74,12 @@ impl History {
         self.reads.push(read);
     }
 
-    /// A sequence gave this.
+    /// Records a value that a sequence has returned.
     pub(super) fn take_value(&mut self, value: i64) {
         assert!(self.values.insert(value), "a sequence gave {value} twice");
     }
 
-    /// Panics if something cannot have been.
+    /// Panics if the history violates a guarantee.
     pub(super) fn check(&self) {
         let mut reads: Vec<_> = self.reads.iter().map(|read| (read, self.names(&read.seen))).collect();
         for (at, (read, names)) in reads.iter().enumerate() {
@@ -90,7 +93,7 @@ impl History {
                 );
             }
         }
-        // Snapshots of one history: each has all of those that are smaller.
+        // The reads are snapshots of one history, so each must include all smaller ones.
         reads.sort_by_key(|(_, names)| names.len());
         for pair in reads.windows(2) {
             assert!(pair[0].1.is_subset(&pair[1].1), "two reads saw transactions in different orders");
@@ -112,7 +115,7 @@ impl History {
         rows.remove("first");
         for (name, rows) in &rows {
             let whole = self.writes.get(*name).map(|write| write.rows);
-            // Who has not come back yet has not said how many.
+            // A transaction that has not returned yet has not recorded its number of rows.
             assert!(
                 whole.is_none_or(|whole| whole == *rows),
                 "{name} was seen in {rows} accounts, not {whole:?}"
@@ -130,7 +133,7 @@ impl History {
     fn check_writes(&self, read: &Read, names: &Names<'_>) {
         let (began, ended) = (read.began, read.ended);
         let seen = || names.iter().filter_map(|name| self.writes.get(*name));
-        // What had ended before something began that is seen must be seen, too.
+        // If a transaction is seen, every transaction that ended before it began must be seen, too.
         let latest = seen().map(|write| write.began).max().unwrap_or_default().max(read.floor());
         for (name, write) in &self.writes {
             let is_seen = names.contains(name.as_str());
@@ -154,7 +157,7 @@ impl History {
     }
 }
 
-/// That the checker sees what it is for.
+/// Tests that the checker detects the anomalies that it is meant for.
 mod tests {
     use super::*;
 
@@ -162,7 +165,7 @@ mod tests {
         Duration::from_secs(second)
     }
 
-    /// Session 1 reads this at that second.
+    /// A read of session 1 at this second, which sees these changed accounts.
     fn read(second: u64, staleness_max: Duration, changed: &[(i64, &str)]) -> Read {
         let account =
             |key| changed.iter().find(|(at, _)| *at == key).map_or("100;first", |(_, account)| account);
@@ -171,8 +174,8 @@ mod tests {
         Read { session: 1, staleness_max, began: at(second), ended: at(second), seen }
     }
 
-    /// Whether these reads are in order. From the first to the second second, session 0 has moved 5 from account 0 to 1 in `x`, was refused `y`,
-    /// and got no answer to `u` and `v!`.
+    /// Whether the checker accepts these reads. Between seconds 1 and 2, session 0 has moved 5 from account 0 to 1 in `x`, was
+    /// refused `y`, and got no response to `u` and `v!`.
     fn accepts(reads: impl IntoIterator<Item = Read>) -> bool {
         let mut history = History::default();
         let refused = Outcome::Refused(String::new());

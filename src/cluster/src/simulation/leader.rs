@@ -1,23 +1,24 @@
-//! What a node does because it leads: takes the data groups over, ends what earlier leaders left open, and what sessions did.
+//! Simulates a leader's duties: it takes over the data groups, and resolves the transactions that earlier leaders or sessions
+//! left open.
 
 use super::node::{DATA, Machine};
 use quiver_base::Error;
 use quiver_raft::testing::SimulatedClock;
 use std::time::Duration;
 
-/// Between two looks.
+/// The pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
 
-/// How long one may take: what waits for a group that another node leads by then would wait for ever.
+/// The timeout of a round. A step that waits for a group would wait forever if another node has become its leader.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Goes on until the node ends.
+/// Runs until the node stops.
 pub(super) async fn follow(machine: Machine, clock: SimulatedClock) {
     while let Ok(raft) = machine.cluster.replica.proposer.raft()
         && raft.failure().is_none()
     {
         drop(raft);
-        // What fails is tried again in the next round.
+        // A step that fails is tried again in the next round.
         match clock.timeout(PATIENCE, Box::pin(look(&machine))).await {
             Some(Ok(())) => {}
             Some(Err(error)) => tracing::debug!(%error, "not ready to lead"),

@@ -1,5 +1,5 @@
-//! The background work of a simulated leader, done in the simulation's thread: it flushes and merges shards, and drops those that no table names.
-//! As in production, none of it waits for readers on other nodes.
+//! Runs the background maintenance of a simulated leader in the simulation's thread. It flushes and merges shards, and drops
+//! those that belong to no table. As in production, none of it waits for readers on other nodes.
 
 use super::Directory;
 use super::node::{DATA, Machine, ready};
@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// A shard with this many segments is merged rather than flushed.
 const SEGMENTS_MAX: usize = 2;
 
-/// Goes on until the node ends.
+/// Runs until the node stops.
 pub(super) async fn keep(machine: Machine, clock: SimulatedClock, deletes_objects: bool) {
     while machine.cluster.replica.proposer.raft().is_ok_and(|raft| raft.failure().is_none()) {
         if machine.cluster.leadership.is_serving()

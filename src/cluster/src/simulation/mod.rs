@@ -1,7 +1,8 @@
-//! Whole nodes in a simulated cluster: the real log, state machines, locks and transactions, and clients whose view of a table has to
-//! make sense at every consistency level, on every node. Flushes and merges run in the simulation's thread; index builds are left out.
+//! Runs whole nodes in a simulated cluster, with the real log, state machines, locks and transactions. The clients' view of a
+//! table has to be consistent at every consistency level, on every node. Flushes and merges run in the simulation's thread, and
+//! index builds are left out.
 //!
-//! `QUIVER_SEEDS=1000` runs more seeds, `QUIVER_SEED=7` one again.
+//! `QUIVER_SEEDS=1000` runs more seeds, and `QUIVER_SEED=7` repeats one.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // tests
 
 mod backups;
@@ -29,9 +30,9 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
-/// How long the cluster is hurt, from when its table is there.
+/// How long faults are injected, counted from the creation of the table.
 const TROUBLE: Duration = Duration::from_secs(8);
-/// How long anything may take without trouble.
+/// How long any step may take without faults.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// For each client, the percentage of its requests that are reads.
 const CLIENTS: [u64; 6] = [40, 40, 40, 40, 100, 100];
@@ -46,10 +47,10 @@ pub(crate) fn clock() -> Option<SimulatedClock> {
     CLOCK.with_borrow(Clone::clone)
 }
 
-/// Nodes as clients find them.
+/// The running nodes, through which clients find them.
 type Directory = Arc<Mutex<BTreeMap<NodeId, Machine>>>;
 
-/// What is special about a run.
+/// The variant of a run, which its seed determines.
 #[derive(Clone, Copy)]
 struct Plan {
     nodes: u64,
@@ -82,7 +83,7 @@ struct Simulated {
     plan: Plan,
     dice: Dice,
     folder: TempDir,
-    /// Of nodes that came back with an empty disk: their replicas since.
+    /// The new replica ids of the nodes that came back with an empty disk.
     renewed: BTreeMap<NodeId, ReplicaId>,
     renewals: Vec<JoinHandle<()>>,
 }
@@ -121,7 +122,7 @@ impl Simulated {
         self.directory.lock().insert(id, machine);
     }
 
-    /// Nodes whose disk is an older copy come back with an empty one.
+    /// Restarts the nodes whose disk is an older copy with an empty one.
     fn renew_outdated(&mut self) {
         for node in self.simulation.outdated() {
             self.simulation.begin_anew(node);
@@ -143,7 +144,7 @@ impl Simulated {
         self.simulation.nodes().into_iter().for_each(|node| self.start(node));
     }
 
-    /// Lets time pass until something holds.
+    /// Advances the simulation until a condition holds.
     async fn until(&mut self, what: &str, mut holds: impl FnMut(&Simulated) -> bool) {
         let deadline = self.simulation.now() + PATIENCE;
         while !holds(self) {
@@ -157,7 +158,7 @@ impl Simulated {
         }
     }
 
-    /// Lets time pass until some work is done.
+    /// Advances the simulation until some work is done.
     async fn finish<T: Send + 'static>(
         &mut self,
         what: &str,
@@ -168,7 +169,7 @@ impl Simulated {
         task.await.unwrap()
     }
 
-    /// Returns a cut that has the table.
+    /// Creates the table, and returns a read snapshot that includes it.
     async fn create_table(&mut self) -> Cut {
         self.finish("a table", clients::create_table(self.directory.clone(), self.simulation.clock())).await
     }
@@ -239,7 +240,7 @@ impl Simulated {
         self.simulation.trace()
     }
 
-    /// Every replica must come to the same state, byte for byte.
+    /// Checks that every replica reaches the same state, byte for byte.
     async fn compare_states(&mut self) {
         self.directory.lock().values().for_each(|machine| machine.watcher.watch());
         let writer = tokio::spawn(clients::touch(self.directory.clone(), self.simulation.clock()));
@@ -267,7 +268,7 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(work)
 }
 
-/// One run; returns its trace.
+/// Runs one seed, and returns its trace.
 fn run(seed: u64, bug: Option<Bug>) -> u64 {
     block_on(async { Simulated::new(seed, bug).live_through().await })
 }

@@ -1,4 +1,4 @@
-//! From a simulated machine to a node of the cluster: what `Cluster::open` does, without threads.
+//! Starts a node of the cluster on a simulated machine, as `Cluster::open` does but without threads.
 
 use super::{Directory, Plan};
 use crate::data::{DataGroup, DataMachine};
@@ -78,8 +78,8 @@ impl Machine {
     }
 }
 
-/// A data folder for one start: clients may still hold what an earlier life has locked. What is in it is written without a sync,
-/// which would take longer than all else.
+/// Creates a new data directory for each start, because clients may still hold the lock of an earlier start. Its files are
+/// written without a sync, which would take longer than everything else.
 fn open_folder(within: &Path) -> Result<Folder> {
     static VERSION: OnceLock<Vec<u8>> = OnceLock::new();
     let own = tempfile::tempdir_in(within).expect("a folder").keep();

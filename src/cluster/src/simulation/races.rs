@@ -1,4 +1,5 @@
-//! The races of reads on followers and of uploads. Each is planted as a bug that the simulation has to find; the same run has to pass without it.
+//! Tests the races of reads on followers and of uploads. Each is planted as a bug that the simulation has to find, and the same
+//! run has to pass without it.
 
 use super::clients::{self, ACCOUNTS, Deed};
 use super::node::{Machine, ready};
@@ -57,7 +58,8 @@ fn an_answer_of_a_deposed_leader_is_found() {
     assert_eq!(are_new(Some(Bug::DeposedLeaderAnswers)), BTreeSet::from([false, true]));
 }
 
-/// Whether strong reads on a follower see a commit of the new leader while the old one is frozen and believes that it leads.
+/// Whether strong reads on a follower see a commit of the new leader, while the old one is frozen and believes that it is the
+/// leader.
 async fn read_beside_a_deposed_leader(bug: Option<Bug>) -> BTreeSet<bool> {
     let mut simulated = Simulated::new(0, bug);
     simulated.create_table().await;
@@ -67,7 +69,7 @@ async fn read_beside_a_deposed_leader(bug: Option<Bug>) -> BTreeSet<bool> {
     simulated.simulation.hold_up(old, super::PATIENCE);
     simulated.until("a second leader", |_| nodes.keys().filter(serves).count() == 2).await;
     let new = nodes[nodes.keys().filter(serves).find(|id| **id != old).unwrap()].cluster.clone();
-    // A reader on the new leader holds merges back, or the horizon would refuse the old leader's cuts.
+    // A reader on the new leader holds merges back, or the horizon would refuse the old leader's read snapshots.
     let _reader = new.begin(new.database("postgres").unwrap().id, TxnOptions::default());
     let change = clients::change(new, TxnOptions::default(), Deed::Transfer(1), [0, 0], "new".to_owned());
     simulated.finish("a commit", change).await.unwrap();
@@ -109,7 +111,7 @@ async fn read_after_commits_under_leases(bug: Option<Bug>) -> BTreeSet<bool> {
                 let reads = Reads { since: Some(now()), ..Reads::STRONG };
                 clients::begin(&follower, TxnOptions { reads, ..TxnOptions::default() })
             };
-            // The second question asks for a lease.
+            // The second request asks for a lease.
             read().await?;
             let mark = format!("n{number}");
             let commit = async {
@@ -219,7 +221,7 @@ impl Simulated {
         (id, follower)
     }
 
-    /// Stops replication to and from a node. Its questions still reach the leader.
+    /// Stops replication to and from a node. Its requests for read snapshots still reach the leader.
     fn isolate(&mut self, node: NodeId) {
         let all = self.simulation.nodes();
         self.simulation.links.partition(&[node], &all);

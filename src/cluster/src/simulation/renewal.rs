@@ -1,4 +1,4 @@
-//! A node whose disk was an older copy comes back with an empty one: its replicas give way to new ones, as the list of nodes would have it.
+//! Replaces the replicas of a node that comes back with an empty disk after its own was an older copy, as the member list would.
 
 use super::Directory;
 use super::node::DATA;
@@ -8,7 +8,7 @@ use quiver_raft::{Peer, RaftNode, Status};
 use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long an answer is waited for.
+/// How long to wait for a response.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Replaces a replica of both groups.
@@ -33,7 +33,7 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Asks whoever leads until that one says that it has happened.
+    /// Repeats a request to the current leader until its status shows the change.
     async fn until<F: Future<Output = Result<()>>>(
         &self,
         is_done: impl Fn(&Status) -> bool,

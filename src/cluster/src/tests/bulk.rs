@@ -1,4 +1,4 @@
-//! A bulk load as COPY does it. Measured by hand: `cargo test --release -p quiver-cluster bulk -- --ignored --nocapture`.
+//! Measures a bulk load as COPY does it. Run it with `cargo test --release -p quiver-cluster bulk -- --ignored --nocapture`.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;

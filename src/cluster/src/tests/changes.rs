@@ -1,4 +1,4 @@
-//! Changes of the catalog that meet.
+//! Tests concurrent changes of the catalog.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;
@@ -13,7 +13,7 @@ async fn waits<T>(future: &mut (impl Future<Output = T> + Unpin)) -> bool {
     tokio::time::timeout(Duration::from_millis(50), future).await.is_err()
 }
 
-/// `ALTER TABLE … ADD COLUMN`, as often as it has to be bound.
+/// Runs `ALTER TABLE … ADD COLUMN`, and restarts it while the catalog changes. Returns the number of attempts.
 async fn add_column(txn: &mut Txn, table: TableId, name: &str) -> Result<usize> {
     for attempt in 1.. {
         let database = txn.database();
@@ -47,7 +47,7 @@ async fn who_waited_for_a_table_changes_what_it_has_become() {
     }
     second.commit().await.unwrap();
     assert_eq!(columns(&node.named("t")), ["id", "name", "x", "y"]);
-    // The same without a wait: the catalog was older than the lock.
+    // The same happens without a wait, if the transaction read the catalog before it took the lock.
     let mut late = node.begin().await;
     let mut quick = node.begin().await;
     add_column(&mut quick, table.id, "z").await.unwrap();
@@ -69,7 +69,7 @@ async fn what_is_referred_to_stays_until_the_reference_is_committed() {
     let (mut mover, mut renamer) = (node.begin().await, node.begin().await);
     let moved = Table { schema: 20_000, version: 9, ..Table::clone(&table) };
     mover.edit(vec![CatalogEdit::PutTable(database, Arc::new(moved))]).await.unwrap();
-    // It may be changed, as long as it stays.
+    // The schema may be changed, as long as it is not dropped.
     let renamed = Schema { id: 20_000, name: "renamed".to_owned(), owner: BOOTSTRAP_ROLE };
     renamer.edit(vec![CatalogEdit::PutSchema(database, Arc::new(renamed))]).await.unwrap();
     renamer.commit().await.unwrap();
@@ -153,7 +153,7 @@ async fn a_transaction_that_its_session_gave_up_is_finished() {
         if is_there {
             assert_eq!(next.rows(&table), map(&[(1, "a")]), "{point}");
         }
-        // Its name is free, or taken.
+        // DDL still works afterwards, and does not reuse the table's id.
         let other = create(&mut next, "u", 1).await;
         assert_ne!(other.id, table.id);
         next.commit().await.unwrap();

@@ -1,4 +1,4 @@
-//! Commits of more than a few rows: staged, mixed with DDL, over several shards.
+//! Tests commits of more than a few rows: staged, mixed with DDL, and over several shards.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;

@@ -1,4 +1,4 @@
-//! Transactions that want the same thing at the same time.
+//! Tests concurrent transactions that compete for the same keys, rows and tables.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;
@@ -45,7 +45,7 @@ async fn conflicts_are_reported_and_the_other_rows_go_in() {
     let one = txn.row(&table, 1);
     assert_eq!(outcome.conflicts, [(0, Prior::Row(one)), (2, Prior::SameBatch(1))]);
     assert_eq!(outcome.inserted.iter().map(|(at, _)| *at).collect::<Vec<_>>(), [1, 3]);
-    // An own row is a prior as well.
+    // A row of the transaction itself is reported as a conflict, too.
     let outcome = txn.insert(&table, &batch(&[(3, "z")]), ConflictMode::Report(Vec::new())).await.unwrap();
     assert_eq!(outcome.conflicts, [(0, Prior::Row(txn.row(&table, 3)))]);
     txn.commit().await.unwrap();
@@ -216,7 +216,7 @@ async fn a_row_that_keeps_its_key_keeps_others_from_it() {
     let rows = [(1, "taken")];
     let mut second = Box::pin(node.insert(&table, &rows));
     assert!(waits(&mut second).await);
-    // Nor may the transaction itself give it to another row.
+    // The transaction itself may not give the key to another row either.
     let error = first.insert(&table, &batch(&[(1, "x")]), ConflictMode::Error).await.unwrap_err();
     assert_eq!(error.state(), SqlState::UNIQUE_VIOLATION);
     first.commit().await.unwrap();
@@ -336,7 +336,7 @@ async fn readers_never_see_half_a_transfer() {
                 let mut txn = node.begin().await;
                 loop {
                     let seen = txn.seen(&table);
-                    // In one order, so that transfers never wait for each other in a circle.
+                    // Rows are locked in one order, so that transfers never deadlock.
                     let (low, high) = (&seen[from.min(to) as usize], &seen[from.max(to) as usize]);
                     let rows = [low.2, high.2];
                     if txn
@@ -452,7 +452,7 @@ async fn counters_incremented_by_many_lose_no_update() {
     assert_eq!(node.rows(&table).await, map(&[(1, "60")]));
 }
 
-/// `INSERT … ON CONFLICT DO UPDATE SET name = name + 1` by many.
+/// Many clients run `INSERT … ON CONFLICT DO UPDATE SET name = name + 1`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upserts_by_many_lose_no_update() {
     let node = Arc::new(Node::with(|config| config.storage.memtable_bytes_max = 2_000).await);

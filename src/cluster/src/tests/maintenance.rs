@@ -1,4 +1,4 @@
-//! Background work as transactions see it: not at all, but for speed and space.
+//! Tests that background maintenance is invisible to transactions, apart from speed and space.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;
@@ -85,7 +85,7 @@ async fn objects_of_a_dropped_shard_go_even_if_a_crash_came_between() {
     node.cluster.maintenance().compact(node.database(), table.id, false).await.unwrap();
     let orphan = node.dir.path().join("objects/shards").join(table.shards[0].to_string());
     assert!(orphan.exists());
-    // As if the folder of a shard that was dropped long ago were still there.
+    // Simulates the leftover directory of a shard that was dropped long ago.
     let mut txn = node.begin().await;
     let gone = txn.new_shards(PUBLIC_SCHEMA, 1)[0];
     create(&mut txn, "u", 1).await;

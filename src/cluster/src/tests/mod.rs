@@ -1,4 +1,4 @@
-//! Whole-node tests: a cluster in a temporary folder.
+//! Whole-node tests, which run a cluster in a temporary directory.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -32,7 +32,7 @@ pub(crate) fn config(dir: &Path) -> ClusterConfig {
     ClusterConfig { background_threads: 1, ..ClusterConfig::new(dir, MemoryBudget::unlimited()) }
 }
 
-/// A node in a folder that goes with it.
+/// A node in a temporary directory, which is removed with it.
 pub(crate) struct Node {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) dir: tempfile::TempDir,
@@ -50,7 +50,7 @@ impl Node {
         Node { cluster: Cluster::open(config).await.unwrap(), dir }
     }
 
-    /// As if killed: nothing is flushed or checkpointed, and what was not fsynced before is not now.
+    /// Reopens the node as after a kill: nothing is flushed, checkpointed or fsynced first.
     pub(crate) async fn kill_and_reopen(self) -> Node {
         let Node { cluster, dir } = self;
         let config = cluster.replica.config.clone();
@@ -97,7 +97,7 @@ impl Node {
     }
 }
 
-/// A table in a transaction that has not committed.
+/// Creates a table in a transaction, without committing it.
 pub(crate) async fn create(txn: &mut Txn, name: &str, shards: usize) -> Arc<Table> {
     let column = |id, name: &str, ty| Column {
         id,
@@ -162,7 +162,7 @@ pub(crate) fn batch(rows: &[(i64, &str)]) -> RecordBatch {
 }
 
 impl Txn {
-    /// What the current statement sees of a table, with references.
+    /// The rows of a table that the current statement sees, with references.
     pub(crate) fn seen(&self, table: &Arc<Table>) -> Vec<(i64, String, RowRef)> {
         self.try_seen(table).unwrap()
     }

@@ -1,4 +1,4 @@
-//! What a crash leaves, and what the next start makes of it.
+//! Tests recovery after a crash.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;
@@ -23,7 +23,7 @@ async fn everything_acknowledged_is_there_after_a_crash() {
     assert_eq!(node.rows(&table).await, map(&[(2, "b"), (3, "c")]));
     node.insert(&table, &[(4, "d")]).await.unwrap();
     assert!(node.begin().await.read_view().read_ts() > before, "timestamps went back");
-    // Keys and row ids go on where they were.
+    // Keys and row ids continue where they were.
     assert!(node.insert(&table, &[(2, "x")]).await.is_err());
     node.cluster.shutdown().await.unwrap();
     let node = Node { cluster: Cluster::open(config(node.dir.path())).await.unwrap(), dir: node.dir };
@@ -62,7 +62,7 @@ async fn a_reader_never_sees_ddl_without_its_rows() {
     let mut txn = node.begin().await;
     let table = create(&mut txn, "t", 1).await;
     txn.insert(&table, &batch(&[(1, "a")]), ConflictMode::Error).await.unwrap();
-    // As if the process had been killed: nobody finishes it.
+    // Stopping the scheduler simulates a killed process, in which nothing finishes the transaction.
     node.cluster.scheduler.stop().await;
     *node.cluster.replica.crash_at.lock() = Some("decided");
     assert!(txn.commit().await.is_err());
@@ -184,7 +184,7 @@ async fn a_random_history_with_crashes_matches_a_model() {
     }
 }
 
-/// Writers of pairs of rows are cut off in the middle of whatever they do.
+/// Writers of pairs of rows are interrupted by a crash at an arbitrary point.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crash_under_load_keeps_every_acknowledged_pair_and_no_half_one() {
     let node = Node::with(|config| config.storage.memtable_bytes_max = 5_000).await;

@@ -1,4 +1,4 @@
-//! Three nodes: what is acknowledged survives leaders, and every replica comes to the same state.
+//! Tests on three nodes that acknowledged commits survive a change of leader, and that every replica reaches the same state.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;
@@ -49,7 +49,7 @@ async fn nothing_acknowledged_is_lost_and_all_replicas_agree() {
     txn.commit().await.unwrap();
     let table = named(&first, "t");
 
-    // Writers go on while the leader is stopped under them.
+    // The leader is stopped while the writers are running.
     let acknowledged = Arc::new(Mutex::new(BTreeSet::new()));
     let writers: Vec<_> = (0..4_i64)
         .map(|writer| {
@@ -89,7 +89,7 @@ async fn nothing_acknowledged_is_lost_and_all_replicas_agree() {
     nodes.assert_equal_states(async || touch(&second, &table).await).await;
     drop(second);
 
-    // The new replica counts: it can lead, and has everything.
+    // The new replica is a full member: it can become the leader, and has all data.
     nodes.stop(2).await;
     let first = nodes.lead(1).await;
     let present: BTreeSet<i64> = begin(&first).await.unwrap().rows(&table).into_keys().collect();
@@ -109,7 +109,7 @@ async fn a_deposed_leaders_checked_writes_are_refused() {
     panic!("the first node never kept the lead");
 }
 
-/// False if a busy machine has cost the first node the lead again, so that nothing was shown.
+/// Returns false if a busy machine has cost the first node the leadership again, so that the run proves nothing.
 async fn checked_writes_meet_a_later_term() -> bool {
     let nodes = Nodes::start(8, small).await;
     let first = nodes.lead(1).await;
@@ -118,7 +118,7 @@ async fn checked_writes_meet_a_later_term() -> bool {
     txn.commit().await.unwrap();
     let table = named(&first, "t");
     insert(&first, &table, &[(1, "a")]).await.unwrap();
-    // Checked and locked under the first leader, not proposed.
+    // These writes are checked and locked under the first leader, but not proposed yet.
     let mut checked = begin(&first).await.unwrap();
     checked.insert(&table, &batch(&[(2, "b")]), ConflictMode::Error).await.unwrap();
     let mut ddl = begin(&first).await.unwrap();
@@ -128,7 +128,7 @@ async fn checked_writes_meet_a_later_term() -> bool {
     let second = nodes.lead(2).await;
     insert(&second, &table, &[(2, "of the new leader")]).await.unwrap();
     nodes.heal();
-    // The first node leads again, in a later term: its old locks are worth nothing.
+    // The first node is the leader again in a later term, in which its old locks are void.
     let first = nodes.lead(1).await;
     let refusals = [checked.commit().await, ddl.commit().await].map(|commit| commit.unwrap_err().state());
     if refusals.contains(&SqlState::CANNOT_CONNECT_NOW) {

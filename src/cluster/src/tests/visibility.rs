@@ -1,4 +1,4 @@
-//! Who sees what, when: isolation levels, savepoints, own DDL, sequences.
+//! Tests what transactions see: isolation levels, savepoints, their own DDL, and sequences.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;
@@ -31,7 +31,7 @@ async fn read_committed_takes_a_snapshot_per_statement_and_repeatable_read_one()
     repeatable.begin_statement().await.unwrap();
     assert_eq!(committed.rows(&table), map(&[(1, "a")]));
     assert!(repeatable.rows(&table).is_empty());
-    // Its own writes it does see.
+    // The transaction does see its own writes.
     repeatable.insert(&table, &batch(&[(2, "b")]), ConflictMode::Error).await.unwrap();
     assert_eq!(repeatable.rows(&table), map(&[(2, "b")]));
 }
@@ -88,7 +88,7 @@ async fn own_ddl_is_visible_inside_and_gone_after_rollback() {
     assert!(txn.database().tables.contains_key(&table.id));
     assert!(!node.cluster.database("postgres").unwrap().tables.contains_key(&table.id));
     txn.insert(&table, &batch(&[(1, "a")]), ConflictMode::Error).await.unwrap();
-    // Others' DDL shows with the next statement, under one's own.
+    // The next statement sees other transactions' DDL in addition to its own.
     let other = node.table("other").await;
     txn.begin_statement().await.unwrap();
     assert!(txn.database().tables.contains_key(&other.id) && txn.database().tables.contains_key(&table.id));
@@ -153,7 +153,7 @@ async fn a_sequence_never_repeats_not_even_after_a_crash_or_before_its_commit() 
     let node = node.kill_and_reopen().await;
     let next = node.cluster.sequences.next_value(0, database, endless.id).await.unwrap();
     assert!((43..=75).contains(&next), "{next}");
-    // A stop in good order skips nothing.
+    // A clean shutdown skips no values.
     node.cluster.shutdown().await.unwrap();
     let node = Node { cluster: Cluster::open(config(node.dir.path())).await.unwrap(), dir: node.dir };
     assert_eq!(node.cluster.sequences.next_value(0, database, endless.id).await.unwrap(), next + 1);

@@ -1,5 +1,5 @@
-//! The gateway's end of one run of a distributed plan. It keeps a connection to each query node of the run, sends the tasks, and follows the
-//! nodes' reports. The caller decides what to do about a node that has failed, is silent or makes no progress.
+//! The gateway's side of one run of a distributed plan. It keeps a connection to each query node of the run, sends the tasks, and
+//! tracks the nodes' reports. The caller decides what to do about a node that has failed, is silent or makes no progress.
 
 use super::protocol::{PLANS_VERSION, RunNews, RunStart, TaskCall, TaskOrder};
 use super::registry::Link;
@@ -21,11 +21,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-/// A node reports ten times a second. One that is silent for so long is frozen, or busy with other statements.
+/// A node reports ten times a second. A node that is silent for this long is frozen, or busy with other statements.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// A run that has done nothing for this long, plus the time to fetch its largest segment, is stalled.
 const STALL_MIN: Duration = Duration::from_secs(1);
-/// The limit of that time, however large the segment is.
+/// The upper limit of that time, however large the segment is.
 const STALL_MAX: Duration = Duration::from_secs(4);
 /// The rate at which a node is expected to fetch segments.
 const FETCH_BYTES_PER_SECOND: f64 = 20e6;
@@ -46,7 +46,7 @@ type Order = (TaskOrder, Option<Arc<ScanShare>>);
 
 #[derive(Debug)]
 struct Health {
-    /// By address.
+    /// The health of each node, by address.
     nodes: BTreeMap<String, NodeHealth>,
     /// When a node last reported some work.
     worked_at: Instant,
@@ -110,7 +110,7 @@ impl Coordinator {
         &self.guard.run
     }
 
-    /// Waits until all nodes know the run. Only then may one ask another for rows.
+    /// Waits until all nodes know the run. Only then may they request rows from each other.
     pub async fn begun(&self) -> Result<()> {
         let mut health = self.health.subscribe();
         let is_decided = |it: &Health| it.failure.is_some() || it.nodes.values().all(|node| node.has_begun);

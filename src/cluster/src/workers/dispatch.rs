@@ -1,4 +1,4 @@
-//! The leader's end of a job that another node does: finds a node with a free slot, sends the job, and follows it to its end.
+//! The leader's side of a job that runs on another node: finds a node with a free slot, sends the job, and tracks it to its end.
 
 use super::Workers;
 use super::protocol::{Accept, JobNews, JobOrder, MESSAGE_BYTES_MAX, WorkerRole};
@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A node that has said nothing of its job for this long is taken for frozen.
+/// A node that has not reported on its job for this long is considered frozen.
 const NEWS_MAX: Duration = Duration::from_secs(5);
 
 /// Where a job can run.
 pub(crate) enum Vacancy {
-    /// On this node.
+    /// On the node of this slot.
     At(Slot),
     /// On a data node, once one of its jobs has ended.
     Soon,
@@ -34,8 +34,8 @@ pub(crate) struct Slot {
 }
 
 impl Workers {
-    /// Takes a slot on the least busy data node, or else on a follower with time to spare, leaving out those that were `tried`. Both must run this
-    /// release, so that all nodes can read what they write.
+    /// Takes a slot on the least busy data node, or else on a follower with CPU time to spare, skipping the nodes that were
+    /// `tried`. The node must run this release, so that all nodes can read what it writes.
     pub(crate) fn vacancy(&self, on_data_nodes: bool, may_wait: bool, tried: &[String]) -> Vacancy {
         let Some(nodes) = &self.replica.nodes else { return Vacancy::None };
         let fits = |address: &String, release: &str| {
@@ -49,7 +49,7 @@ impl Workers {
         let mut busy = self.busy.lock();
         let jobs = |address: &String| busy.iter().filter(|other| *other == address).count();
         let free = data_nodes.iter().filter(|link| jobs(&link.address) < link.heartbeat().slots);
-        // Jobs that follow each other would otherwise all go to the first node.
+        // Consecutive jobs would otherwise all go to the first node.
         let load = |link: &&Arc<Link>| (jobs(&link.address), link.heartbeat().jobs);
         let (address, is_data_node) = match free.min_by_key(load) {
             Some(link) => (link.address.clone(), true),
@@ -66,7 +66,8 @@ impl Workers {
         Vacancy::At(Slot { address, is_data_node, nodes: nodes.clone(), busy: self.busy.clone() })
     }
 
-    /// Addresses and releases. Only voters count: a node that hands its objects to a majority counts itself among that.
+    /// The address and the release of each follower that accepts jobs. Only voters qualify, because a node counts itself as a
+    /// part of the majority that stores its objects.
     fn followers_with_time(&self, nodes: &Nodes) -> Vec<(String, String)> {
         let status = self.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
         let (voters, members) =
@@ -91,7 +92,8 @@ impl Slot {
         self.is_data_node
     }
 
-    /// Has the node do a job, and shows its progress in `control`. Fails with 57014 once that is cancelled or this node has stopped leading. Blocks.
+    /// Runs a job on the node, and shows its progress in `control`. Fails with 57014 once `control` is cancelled or this node is
+    /// no longer the leader. Blocks.
     pub(crate) fn run(
         &self,
         order: &JobOrder,

@@ -1,5 +1,6 @@
-//! Carries the rows of a task to a task on another node. One connection has all partitions that the reader needs. The reader grants credit for
-//! each partition, so a partition that nobody reads takes no memory at the reader and does not hold up the others.
+//! Carries the rows of a task to a task on another node. One connection has all partitions that the reader needs. The reader
+//! grants credit for each partition, so a partition that nobody reads takes no memory at the reader and does not hold up the
+//! others.
 
 use super::protocol::{Demand, MESSAGE_BYTES_MAX, PLANS_VERSION, Supply, TaskCall};
 use super::run::{Run, Runs, TaskBatches};
@@ -18,7 +19,7 @@ use tokio::io::BufReader;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-/// The batches of one partition that may be on their way or wait for their reader.
+/// The most batches of one partition that may be in transit or waiting for their reader.
 const CREDIT: usize = 2;
 
 /// A batch, or `None` for the end of the partition.
@@ -46,7 +47,7 @@ impl Run {
                 (inbox, Reader { position, demands: demands.clone(), deliveries, owed: CREDIT })
             })
             .unzip();
-        // A replica takes calls of nodes without state for only one purpose.
+        // A replica accepts connections from stateless nodes under only one purpose.
         let purpose = if address == self.gateway { Purpose::Heartbeats } else { Purpose::Scan };
         let call = TaskCall::Read { run: self.id, stage, partitions };
         self.resources.network.spawn(async move {
@@ -75,7 +76,7 @@ struct Reader {
 
 impl Reader {
     async fn next(mut self) -> Result<Option<(RecordBatch, Reader)>> {
-        // If the connection has failed, the deliveries say why.
+        // If the connection has failed, the error arrives as a delivery.
         let _ = self.demands.send(Demand::More(self.position, std::mem::replace(&mut self.owed, 1)));
         let delivery = self.deliveries.recv().await.ok_or_else(|| lost("the peer closed it"))?;
         let Some(bytes) = delivery? else { return Ok(None) };
@@ -90,7 +91,7 @@ impl Drop for Reader {
     }
 }
 
-/// Runs the reader's end of a connection until all its readers are gone.
+/// Runs the reading side of a connection until all its readers are dropped.
 async fn receive(
     stream: Stream,
     call: TaskCall,
@@ -114,7 +115,7 @@ async fn receive(
                 Supply::End => Ok(None),
                 Supply::Failed(failure) => Err(failure.into()),
             };
-            // A reader that has gone needs no more rows.
+            // A reader that has been dropped needs no more rows.
             drop(inboxes.get(position).ok_or_else(unknown_partition)?.send(delivery));
         }
         Err(lost("the peer closed it"))
@@ -126,7 +127,7 @@ async fn receive(
 }
 
 impl Runs {
-    /// Serves a connection to a gateway, on which a query node can only read.
+    /// Serves a query node's connection to this gateway, on which it can only read the rows of a task.
     pub(super) async fn serve_reader(&self, mut stream: Stream) -> Result<()> {
         match read(&mut stream).await? {
             Some(TaskCall::Read { run, stage, partitions }) => {

@@ -1,5 +1,5 @@
-//! Does merges and index builds for the leader, on a data node or a follower. A job ends with its connection, and deletes what it has written
-//! unless the leader has accepted it.
+//! Runs merges and index builds for the leader, on a data node or a follower. A job ends with its connection, and deletes what it
+//! has written unless the leader has accepted it.
 
 use super::Workers;
 use super::protocol::{Accept, JobNews, JobOrder, MESSAGE_BYTES_MAX};
@@ -17,14 +17,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Between messages about a job's progress. They are also how each side knows that the other one is there.
+/// The interval between a job's progress messages. They also show each side that the other is alive.
 const NEWS_EVERY: Duration = Duration::from_millis(100);
 /// How long a finished job waits for the leader to accept it.
 const ACCEPT_MAX: Duration = Duration::from_secs(30);
-/// A follower has time to spare while its own work takes less than this share of its processors.
+/// A follower has time to spare while its own work takes less than this share of its CPUs.
 const SPARE_BELOW: f64 = 0.5;
 
-/// Runs the jobs that this node is sent, and counts them.
+/// Runs the jobs that are sent to this node, and counts them.
 #[derive(Debug, Default)]
 pub(crate) struct Executor {
     begun: AtomicU64,
@@ -33,7 +33,7 @@ pub(crate) struct Executor {
     load: Mutex<Option<LoadSample>>,
 }
 
-/// This process's use of the processors up to a moment.
+/// The CPU time that this process had used at some moment.
 #[derive(Clone, Copy, Debug)]
 struct LoadSample {
     at: Instant,
@@ -43,12 +43,12 @@ struct LoadSample {
 }
 
 impl Executor {
-    /// Jobs whose results leaders have accepted.
+    /// The number of jobs whose results a leader has accepted.
     pub(crate) fn jobs_done(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// Whether this process has been mostly idle since the last call. While jobs run, the verdict from before them stands.
+    /// Whether this process has been mostly idle since the last call. While jobs run, the result from before them is kept.
     pub(crate) fn has_time_to_spare(&self) -> bool {
         let processor_time = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
         let (at, jobs_ended) = (Instant::now(), self.ended.load(Ordering::Relaxed));
@@ -65,7 +65,8 @@ impl Executor {
         has_time
     }
 
-    /// Serves the connection of one job, and returns the objects that its accepted result replaces. Index builds use up to `threads` threads.
+    /// Serves the connection of one job, and returns the objects that its accepted result replaces. Index builds use up to
+    /// `threads` threads.
     async fn serve(
         &self,
         env: &Arc<StorageEnv>,
@@ -107,8 +108,8 @@ impl Executor {
         Ok(if is_accepted { replaced } else { Vec::new() })
     }
 
-    /// As [`Self::serve`], on a data node. No manifest tells such a node which of its cached objects have become garbage, so it evicts
-    /// the input of each merge.
+    /// Like [`Self::serve`], for a data node. It has no manifest that tells it which of its cached objects have become garbage,
+    /// so it evicts the input of each merge.
     pub(crate) async fn serve_and_evict(
         &self,
         env: &Arc<StorageEnv>,
@@ -124,8 +125,8 @@ impl Executor {
         .await
     }
 
-    /// Offers a job's result to the leader. A leader that has died, or been replaced, may have looked for leftover objects already, so the objects
-    /// stay only if it answers. Returns whether it has.
+    /// Offers a job's result to the leader, and returns whether it accepted. The objects are deleted otherwise, because the sweep
+    /// for leftover objects may already be over if the leader has died or been replaced.
     async fn offer(
         &self,
         output: JobOutput,
@@ -161,7 +162,7 @@ fn progress(control: &JobControl) -> JobNews {
 }
 
 impl Workers {
-    /// Whether this replica is in a state to do a job for the leader.
+    /// Whether this replica can run a job for the leader now.
     pub(crate) fn takes_jobs(&self) -> bool {
         self.read_snapshots.serves_follower_reads()
             && !self.leadership.is_serving()
@@ -169,7 +170,7 @@ impl Workers {
             && !self.replica.disk.is_short()
     }
 
-    /// Does a job for the leader.
+    /// Runs a job for the leader.
     pub(crate) async fn serve_job(&self, stream: Stream) -> Result<()> {
         let group = self.replica.data.values().next().filter(|_| self.takes_jobs());
         let group = group

@@ -1,5 +1,5 @@
-//! A query node's end of distributed plans. A run lasts as long as the gateway's connection, on which the node receives its tasks and reports
-//! its progress.
+//! A query node's side of distributed plans. A run lasts as long as the gateway's connection, on which the node receives its
+//! tasks and reports its progress.
 
 use super::protocol::{MESSAGE_BYTES_MAX, RunNews, RunStart, ScanRequest, TaskCall, TaskOrder};
 use super::run::{Resources, Run, Runs, TaskDecoder, TaskRows};
@@ -18,14 +18,15 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
-/// Runs at once. Each uses all processors, so more would only take more memory.
+/// The most concurrent runs. Each uses all CPUs, so more would only take more memory.
 const RUNS_MAX: usize = 8;
-/// How long a run waits for its turn. Two runs may each have a turn on one node and wait on another.
+/// How long a run waits for a slot. The limit breaks the deadlock of two runs that each hold a slot on one node and wait on
+/// another.
 const TURN_MAX: Duration = Duration::from_secs(2);
-/// Between two reports of a run, at most. They tell the gateway that it need not start the run again.
+/// The longest interval between two reports of a run. They tell the gateway that it need not start the run again.
 const NEWS_EVERY: Duration = Duration::from_millis(100);
 
-/// Runs the tasks that a query node is sent, and counts their scans.
+/// Runs the tasks that are sent to a query node, and counts their scans.
 #[derive(Debug)]
 pub(crate) struct Participant {
     decoder: Arc<dyn TaskDecoder>,
@@ -36,7 +37,7 @@ pub(crate) struct Participant {
     /// Tasks have threads of their own, so that a long sort delays neither heartbeats nor reports.
     threads: TaskThreads,
     runs: Arc<Runs>,
-    /// What the runs of each holder of a quota have reserved.
+    /// The memory that the runs of each quota holder have reserved.
     reserved: Mutex<HashMap<String, Arc<AtomicUsize>>>,
     tables: Arc<ReceivedTables>,
     turns: Semaphore,
@@ -87,7 +88,7 @@ impl Participant {
         }))
     }
 
-    /// The scans that it has been sent.
+    /// The number of scans that this node has received.
     pub(crate) fn scans(&self) -> u64 {
         self.scans.load(Ordering::Relaxed)
     }
@@ -146,7 +147,7 @@ impl Participant {
         }
     }
 
-    /// The node's memory, for a run that shares quotas with other runs of the same holders.
+    /// Returns the node's memory budget, limited by these quotas. Runs with the same quota holder share that quota.
     fn within(&self, quotas: Vec<(String, usize)>) -> Arc<MemoryBudget> {
         let mut reserved = self.reserved.lock();
         reserved.retain(|_, used| Arc::strong_count(used) > 1);

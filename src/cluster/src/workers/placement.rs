@@ -1,10 +1,11 @@
-//! Assigns a table's segments to query nodes by rendezvous hashing with bounded loads. Gateways that know the same segments and nodes agree
-//! without a message, and a node that comes or goes moves few segments but its own.
+//! Assigns a table's segments to query nodes by rendezvous hashing with bounded loads. Gateways that know the same segments and
+//! nodes agree without communicating. When a node joins or leaves, few segments other than its own move.
 
 use quiver_storage::SegmentSize;
 use std::cmp::Reverse;
 
-/// A node takes rows up to this much of an even share. Plain rendezvous hashing leaves the busiest of 8 nodes 7 of 32 segments.
+/// A node takes up to this multiple of an even share of the rows. Plain rendezvous hashing gives the busiest of 8 nodes 7 of 32
+/// segments.
 const LOAD_FACTOR: f64 = 1.1;
 
 /// Returns the owner of each segment, as a position in `seeds`, which has a number for each node and must not be empty.
@@ -12,12 +13,12 @@ pub(super) fn owners(segments: &[SegmentSize], seeds: &[u64]) -> Vec<usize> {
     let rows: u64 = segments.iter().map(|segment| u64::from(segment.rows)).sum();
     let load_max = (rows as f64 / seeds.len() as f64 * LOAD_FACTOR) as u64;
     let mut largest_first: Vec<usize> = (0..segments.len()).collect();
-    // By magnitude, so that a segment keeps its turn among others of about its size.
+    // Sorting by order of magnitude keeps a segment's position stable among others of about its size.
     largest_first.sort_unstable_by_key(|at| (Reverse(segments[*at].rows.max(1).ilog2()), segments[*at].id));
     let (mut owners, mut loads) = (vec![0; segments.len()], vec![0; seeds.len()]);
     for at in largest_first {
         let SegmentSize { id, rows, .. } = segments[at];
-        // A node with room comes first; where none has any, the one with the least load.
+        // A node with room is preferred. If none has room, the least loaded node is chosen.
         let rank = |node: &usize| {
             let excess = (loads[*node] + u64::from(rows)).saturating_sub(load_max);
             (Reverse(excess), mix(id.0 ^ seeds[*node]))

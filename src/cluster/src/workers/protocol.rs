@@ -10,22 +10,22 @@ use quiver_storage::{
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// The longest request or answer.
+/// The size limit of a request or a response.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
-/// The version of distributed plans and searches, and of their messages. It is the head of their connections.
+/// The version of distributed plans and searches, and of their messages. It is sent as the head of a plan's connections.
 pub(crate) const PLANS_VERSION: u8 = 3;
 
-/// What a node without state does.
+/// The role of a stateless node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WorkerRole {
-    /// It searches segments.
+    /// The node searches segments.
     Query,
-    /// It merges segments and builds their indexes.
+    /// The node merges segments and builds their indexes.
     Data,
 }
 
 impl WorkerRole {
-    /// As `--role` and `quiver.nodes` have it.
+    /// The role's name in `--role` and `quiver.nodes`.
     pub fn name(self) -> &'static str {
         match self {
             WorkerRole::Query => "query",
@@ -34,11 +34,11 @@ impl WorkerRole {
     }
 }
 
-/// What a node without state tells each replica.
+/// The heartbeat that a stateless node sends to each replica.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     pub(crate) role: WorkerRole,
-    /// How many jobs it does at once.
+    /// How many jobs the node runs concurrently.
     pub(crate) slots: usize,
     pub(crate) searches: u64,
     pub(crate) jobs: u64,
@@ -46,21 +46,21 @@ pub(crate) struct Heartbeat {
     /// The sender's time in milliseconds since 1970.
     #[serde(default)]
     pub(crate) clock: Option<i64>,
-    /// Its [`PLANS_VERSION`]. A gateway uses only the query nodes that have its own.
+    /// The node's [`PLANS_VERSION`]. A gateway uses only the query nodes that have the same version as itself.
     #[serde(default)]
     pub(crate) plans: u8,
 }
 
-/// The answer to a heartbeat: the addresses of all replicas.
+/// The response to a heartbeat: the addresses of all replicas.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Replicas(pub(crate) Vec<String>);
 
-/// What a query node is asked.
+/// A request to a query node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum SearchRequest {
-    /// The best rows of some segments. The filter is encoded by the gateway's query engine.
+    /// Finds the best rows of some segments. The filter is encoded by the gateway's query engine.
     Search { query: RemoteQuery, filter: Option<Blob>, shards: Vec<ShardRequest> },
-    /// To fetch objects that it will soon be asked to search.
+    /// Prefetches objects that the node will soon be asked to search.
     Load(Vec<ObjectRef>),
 }
 
@@ -75,12 +75,12 @@ pub(crate) struct ShardRequest {
     pub(crate) segments: Vec<SegmentRequest>,
 }
 
-/// What a query node answers.
+/// The response of a query node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum SearchReply {
     Found(RemoteAnswer),
     Loaded,
-    /// A digest is not known here: the request has to come again, with all that its digests stand for.
+    /// The node does not know a digest. The request has to be repeated with the full data in place of its digests.
     UnknownDigest,
     Failed(Failure),
 }
@@ -90,12 +90,12 @@ pub(crate) enum SearchReply {
 pub(super) enum TaskCall {
     /// A gateway begins a run, which ends with the connection. [`TaskOrder`]s follow, and [`RunNews`] come back.
     Begin(RunStart),
-    /// A node reads some partitions of the called node's task. [`Demand`]s follow, and each [`Supply`] comes back with the position of its
-    /// partition.
+    /// A node reads some partitions of the called node's task. [`Demand`]s follow, and each [`Supply`] comes back with the
+    /// position of its partition.
     Read { run: u128, stage: usize, partitions: Range<usize> },
 }
 
-/// What all tasks of a run share.
+/// The data that all tasks of a run share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct RunStart {
     pub(super) id: u128,
@@ -123,11 +123,11 @@ pub(super) struct TaskOrder {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ScanRequest {
     pub(super) table: Definition,
-    /// The segments by shard: rows of different shards can have the same id, so they never share a snapshot.
+    /// The segments by shard. Rows of different shards can have the same id, so they never share a snapshot.
     pub(super) shards: Vec<Vec<ScanSegment>>,
 }
 
-/// What a query node tells the gateway of a run.
+/// A query node's report to the gateway of a run.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RunNews {
     Alive {
@@ -141,12 +141,12 @@ pub(super) enum RunNews {
     Failed(Failure),
 }
 
-/// What the reader of a task wants of the partition at a position.
+/// A reader's flow control message for the partition at a position.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Demand {
-    /// So many more batches.
+    /// Grants credit for this many more batches.
     More(usize, usize),
-    /// Nothing more.
+    /// The reader needs no more batches.
     Close(usize),
 }
 
@@ -165,7 +165,7 @@ pub(crate) struct JobOrder {
     /// The table as the catalog stores it, in JSON.
     pub(super) table: String,
     pub(super) inputs: JobInputs,
-    /// No statement waits for the job.
+    /// Whether the job runs at low priority, because no statement waits for it.
     pub(super) yields: bool,
 }
 
@@ -177,10 +177,10 @@ impl JobOrder {
     }
 }
 
-/// What the node that does a job tells the leader.
+/// A report to the leader from the node that runs a job.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum JobNews {
-    /// The job runs. `building` is the vector index that it is at, with rows done and rows in all.
+    /// The job is running. `building` is the vector index that it is building, with the rows done and the total rows.
     Progress {
         done_rows: u64,
         total_rows: u64,
@@ -188,16 +188,16 @@ pub(super) enum JobNews {
     },
     /// The job's objects are durable. The node deletes them unless the leader answers with [`Accept`].
     Finished(Publish),
-    /// The answer to [`Accept`]: the node leaves the objects alone, so the leader may publish them.
+    /// The response to [`Accept`]. The node will not delete the objects, so the leader may publish them.
     HandedOver,
     Failed(Failure),
 }
 
-/// The leader still wants the result of a job.
+/// Confirms that the leader still wants the result of a job.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Accept {}
 
-/// An error on its way to another node.
+/// An error in the form in which it is sent to another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Failure {
     state: String,

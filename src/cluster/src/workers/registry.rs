@@ -1,4 +1,5 @@
-//! The query and data nodes that this replica hears. A node counts from its first heartbeat until its connection ends or falls silent.
+//! Tracks the query and data nodes that are connected to this replica. A node is registered from its first heartbeat until its
+//! connection ends or falls silent.
 
 use super::executor::Executor;
 use super::protocol::{
@@ -24,18 +25,18 @@ use tokio::io::BufReader;
 use tokio::sync::watch;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Connections to one query node that are kept between searches.
+/// The most idle connections to one query node that are kept between searches.
 const IDLE_STREAMS_MAX: usize = 64;
-/// Digests that a query node is remembered to know.
+/// The most digests that are remembered as known to one query node.
 const DIGESTS_MAX: usize = 16_384;
 
-/// The query and data nodes that work for this replica, and the jobs that it does for the leader.
+/// The query and data nodes that work for this replica, and the jobs that it runs for the leader.
 pub struct Workers {
     pub(super) replica: Arc<Replica>,
     pub(super) leadership: Arc<Leadership>,
     pub(super) read_snapshots: Arc<ReadSnapshots>,
     pub(super) layouts: Arc<Layouts>,
-    /// By address.
+    /// The connected nodes, by address.
     links: Mutex<BTreeMap<String, Arc<Link>>>,
     /// Lets statements of a cluster without query nodes skip the lock below.
     has_query_nodes: AtomicBool,
@@ -50,18 +51,19 @@ pub struct Workers {
 
 quiver_base::opaque_debug!(Workers);
 
-/// A node without state, for as long as it is heard.
+/// A stateless node, for as long as its heartbeats arrive.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) address: String,
     pub(crate) release: String,
     pub(crate) clock: Mutex<ClockOffset>,
-    /// Placement goes by the address, so that a node which starts again gets the segments that its cache has.
+    /// The node's seed for placement. It is derived from the address, so that a node that restarts gets the segments in its
+    /// cache.
     pub(super) seed: u64,
     heartbeat: Mutex<Heartbeat>,
     is_gone: watch::Sender<bool>,
     idle: Mutex<Vec<BufReader<Stream>>>,
-    /// Digests that it probably knows. It says so if it does not.
+    /// The digests that the node probably knows. It responds with `UnknownDigest` if it does not.
     pub(super) digests: Mutex<HashSet<u128>>,
 }
 
@@ -83,7 +85,7 @@ impl Link {
         known.extend(digests);
     }
 
-    /// Sends a request to a query node. It may take as long as the node's heartbeats go on: a cold node fetches gigabytes.
+    /// Sends a request to a query node. There is no timeout while its heartbeats continue, because a cold node fetches gigabytes.
     pub(super) async fn ask(&self, endpoint: &Arc<Endpoint>, request: &SearchRequest) -> Result<SearchReply> {
         let asked = async {
             let idle = self.idle.lock().pop();
@@ -104,8 +106,8 @@ impl Link {
         self.while_heard(asked).await
     }
 
-    /// Opens a connection for searches. The handshake has a task of its own, so that it also ends properly for a hedged request that
-    /// is cancelled. The query node would otherwise warn of a failed connection.
+    /// Opens a connection for searches. The handshake has a task of its own, so that it also ends properly for a hedged request
+    /// that is cancelled. The query node would otherwise warn of a failed connection.
     async fn connect(&self, endpoint: Arc<Endpoint>) -> Result<Stream> {
         let address = self.address.clone();
         let call = async move { endpoint.call(&address, Purpose::Search as u8, Vec::new()).await };
@@ -146,17 +148,17 @@ impl Workers {
         }
     }
 
-    /// All nodes without state, by address.
+    /// All stateless nodes, ordered by address.
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
         self.links.lock().values().cloned().collect()
     }
 
-    /// The query nodes that this replica hears now, if there are any.
+    /// The query nodes that are connected to this replica now, if there are any.
     pub fn query_nodes(&self) -> Option<Arc<QueryNodes>> {
         self.has_query_nodes.load(Ordering::Relaxed).then(|| self.query_nodes.read().clone()).flatten()
     }
 
-    /// Serves a node without state: its heartbeats, or its request for the rows of a task of this gateway.
+    /// Serves a stateless node: its heartbeats, or its request for the rows of a task of this gateway.
     pub(crate) async fn serve_worker(
         workers: Weak<Workers>,
         nodes: &Nodes,
@@ -211,7 +213,7 @@ impl Workers {
     fn change_links(&self, nodes: &Nodes, change: impl FnOnce(&mut BTreeMap<String, Arc<Link>>)) {
         let mut all = self.links.lock();
         change(&mut all);
-        // Another release may not read these requests, or the segments.
+        // Another release may be unable to read these requests or the segments.
         let searches = |link: &&Arc<Link>| {
             let Heartbeat { role, plans, .. } = link.heartbeat();
             role == WorkerRole::Query && plans == PLANS_VERSION && link.release == env!("CARGO_PKG_VERSION")

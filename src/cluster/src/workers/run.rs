@@ -1,5 +1,5 @@
-//! One node's part in a run of a distributed plan. The plan has stages, each stage has a task on some nodes, and each task returns one or
-//! more partitions of rows. Plans are opaque here.
+//! One node's part in a run of a distributed plan. The plan has stages, each stage has a task on some nodes, and each task
+//! returns one or more partitions of rows. Plans are opaque here.
 
 use super::protocol::RunStart;
 use crate::nodes::ask::lost;
@@ -30,9 +30,9 @@ pub trait Task: Send + Sync + fmt::Debug {
     fn is_scan(&self) -> bool;
 }
 
-/// Makes tasks and filters from the bytes that gateways send.
+/// Decodes the tasks and filters that gateways send.
 pub trait TaskDecoder: Send + Sync + fmt::Debug {
-    /// Makes the task with number `index` among those of its stage.
+    /// Decodes the task with number `index` among those of its stage.
     fn decode(
         &self,
         run: &Arc<Run>,
@@ -42,7 +42,7 @@ pub trait TaskDecoder: Send + Sync + fmt::Debug {
         rows: Option<TaskRows>,
     ) -> Result<Arc<dyn Task>>;
 
-    /// Makes the filter of a search.
+    /// Decodes the filter of a search.
     fn decode_filter(&self, filter: &[u8]) -> Result<Arc<dyn RowFilter>>;
 }
 
@@ -53,7 +53,7 @@ pub struct TaskRows {
     pub table: Arc<Table>,
     /// The table's layout.
     pub layout: Arc<TableLayout>,
-    /// Some of its rows; at most one snapshot for each shard.
+    /// The task's share of the rows, with at most one snapshot for each shard.
     pub snapshots: Vec<Arc<Snapshot>>,
 }
 
@@ -83,7 +83,7 @@ pub struct Run {
     pub(super) cancel: InterruptFlag,
     /// Counts the parts of segments that were read and the batches that were returned.
     progress: AtomicU64,
-    /// The partitions of scans for whose next batch a reader waits.
+    /// The number of scan partitions for whose next batch a reader waits.
     awaited_scans: AtomicUsize,
 }
 
@@ -138,12 +138,12 @@ impl Run {
         self.addresses.get(stage).map_or(0, Vec::len)
     }
 
-    /// Whether the run has ended, so that its tasks are to stop.
+    /// Whether the run has ended, in which case its tasks must stop.
     pub fn has_ended(&self) -> bool {
         self.cancel.load(Ordering::Acquire)
     }
 
-    /// Records that a task has done some work, so that a stalled run can be told from a long one.
+    /// Records that a task has done some work, so that a stalled run can be distinguished from a long one.
     pub fn note_progress(&self) {
         self.progress.fetch_add(1, Ordering::Relaxed);
     }

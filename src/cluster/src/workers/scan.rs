@@ -1,4 +1,5 @@
-//! Decides which scans query nodes share, and divides their rows. Each node reads the segments that it owns, and the gateway the rest.
+//! Decides which scans query nodes share, and divides their rows. Each node reads the segments that it owns, and the gateway the
+//! rest.
 
 use super::placement::owners;
 use super::protocol::ScanRequest;
@@ -10,9 +11,10 @@ use quiver_catalog::Table;
 use quiver_storage::{SegmentSize, Snapshot};
 use std::sync::Arc;
 
-/// Scans of tables with fewer rows in large segments take too little time to be spread, unless they exceed the gateway's memory limit.
+/// A scan is not distributed if the table has fewer rows in large segments, unless these exceed the gateway's memory limit. It
+/// would take too little time.
 const TABLE_ROWS_MIN: u64 = 1_000_000;
-/// Smaller segments are soon merged into others, and are scanned where the log is.
+/// Smaller segments are soon merged into others, so the gateway scans them itself.
 const SEGMENT_BYTES_MIN: u64 = 256 << 10;
 
 /// Rows of one table: all that a scan reads, or those of one of its tasks.
@@ -64,7 +66,7 @@ impl QueryNodes {
         Site { address: self.endpoint.address().to_owned(), is_gateway: true, scan: None }
     }
 
-    /// The scan of a table with these snapshots. Returns `None` if it is not one to spread.
+    /// Prepares the distributed scan of a table with these snapshots. Returns `None` if the scan should not be distributed.
     pub fn scan(
         &self,
         table: Arc<Table>,
@@ -83,7 +85,7 @@ impl QueryNodes {
                 segments.retain(|it| it.data_bytes + it.size.vector_bytes >= SEGMENT_BYTES_MIN);
                 let rows: u64 = segments.iter().map(|it| u64::from(it.size.rows)).sum();
                 let bytes: u64 = segments.iter().map(|it| it.data_bytes + it.size.vector_bytes).sum();
-                // One segment would only move to another machine.
+                // Distributing a single segment would only move the work to another machine.
                 (rows >= TABLE_ROWS_MIN && segments.len() > 1) || bytes > self.memory.limit_bytes() as u64
             }
         };
@@ -124,7 +126,7 @@ impl ScanShare {
         self.segments.iter().map(|it| it.data_bytes).max().unwrap_or(0)
     }
 
-    /// The rows that are in none of its segments.
+    /// The rows that are in none of the segments for query nodes.
     fn rest(&self) -> Vec<Arc<Snapshot>> {
         let narrowed = |(shard, snapshot): (usize, &Arc<Snapshot>)| {
             let stays = |part| !self.segments.iter().any(|it| (it.shard, it.part) == (shard, part));

@@ -1,5 +1,7 @@
-//! A query node's end of spread searches. While a gateway's requests follow each other closely, one thread reads each request, searches
-//! and writes the reply, because a hand-over between threads takes as long as the search of a small segment. An idle connection has no thread.
+//! A query node's side of distributed searches.
+//!
+//! While a gateway's requests follow each other closely, one thread reads each request, searches, and writes the reply, because a
+//! handover between threads takes as long as the search of a small segment. An idle connection has no thread.
 
 use super::protocol::{Failure, MESSAGE_BYTES_MAX, SearchReply, SearchRequest, ShardRequest};
 use super::run::TaskDecoder;
@@ -16,11 +18,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Threads that serve connections at once. More than there are processors, as some wait for the object store.
+/// The most threads that serve connections concurrently. There are more than CPUs, because some wait for the object store.
 const THREADS_MAX: usize = 64;
 /// How long a thread waits for the next request of its connection.
 const LINGER: Duration = Duration::from_millis(10);
-/// Between checks whether a gateway has closed a connection that a thread serves.
+/// The interval between checks whether a gateway has closed a connection that a thread serves.
 const WATCH_EVERY: Duration = Duration::from_millis(50);
 /// The size of the receive buffer between requests. Most requests fit.
 const BUFFER_BYTES: usize = 16 << 10;
@@ -47,12 +49,12 @@ impl Searcher {
         Arc::new(Searcher { segments, tables, decoder, threads, answered, warnings })
     }
 
-    /// The searches that it has answered.
+    /// The number of searches that this node has answered.
     pub(crate) fn answered(&self) -> u64 {
         self.answered.load(Ordering::Relaxed)
     }
 
-    /// Answers one request after the other. A gateway that closes the connection has given up on the search.
+    /// Answers the requests of one connection in order. A gateway that closes the connection has given up on the search.
     pub(crate) async fn serve(self: &Arc<Self>, stream: Stream) -> Result<()> {
         let (stream, socket) = stream.into_blocking(LINGER).map_err(lost)?;
         let (mut gateway, interrupt) = (Gateway::new(stream), InterruptFlag::default());
@@ -134,7 +136,8 @@ impl Searcher {
     }
 }
 
-/// A gateway's connection, with the part of its request that has arrived. A gateway sends no request before it has the last reply.
+/// A gateway's connection, with the part of its request that has arrived. A gateway sends no request before it has the last
+/// reply.
 struct Gateway<S> {
     stream: S,
     buffer: Vec<u8>,
@@ -180,7 +183,7 @@ mod tests {
     use quiver_storage::ObjectRef;
     use std::collections::VecDeque;
 
-    /// Gives its bytes a few at a time, and pauses after each read.
+    /// Returns its bytes a few at a time, and pauses after each read.
     struct Trickle {
         bytes: VecDeque<u8>,
         step: usize,

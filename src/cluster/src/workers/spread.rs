@@ -1,4 +1,5 @@
-//! Which searches are spread over query nodes, and what comes of them. The replica that spreads a search is its gateway.
+//! Decides which searches are distributed over query nodes, and defines their results. The replica that distributes a search is
+//! its gateway.
 
 mod fanout;
 mod latency;
@@ -24,7 +25,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-/// Smaller segments are soon merged into others, and are searched where the log is.
+/// Smaller segments are soon merged into others, so the gateway searches them itself.
 const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 /// Each node returns k rows with their columns, so a search for more stays on the gateway.
 const K_MAX: usize = 16_384;
@@ -32,19 +33,19 @@ const K_MAX: usize = 16_384;
 const PRELOAD_MAX: Duration = Duration::from_secs(30);
 const PRELOAD_POLL: Duration = Duration::from_millis(100);
 
-/// Which searches or scans are spread: `quiver.spread_searches`, `quiver.spread_scans`.
+/// Which searches or scans are distributed: the settings `quiver.spread_searches` and `quiver.spread_scans`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SpreadMode {
-    /// None.
+    /// No searches or scans.
     Off,
     /// Searches or scans of large tables.
     #[default]
     Auto,
-    /// All, with segments of any size.
+    /// All searches or scans, with segments of any size.
     On,
 }
 
-/// The query nodes that a replica has heard at some moment.
+/// The query nodes that were connected to a replica at some moment.
 #[derive(Clone, Debug)]
 pub struct QueryNodes {
     pub(super) links: Vec<Arc<Link>>,
@@ -67,21 +68,21 @@ pub struct SpreadSearch<'a> {
     pub snapshots: &'a [&'a Arc<Snapshot>],
     /// The layout of each shard if they belong to several partitions, and otherwise empty.
     pub partitions: &'a [PartitionLayout],
-    /// What is searched for.
+    /// The query.
     pub query: SharedQuery<'a>,
-    /// The columns that will be fetched of the rows found.
+    /// The columns that will be fetched for the rows that are found.
     pub fetched: &'a [ColumnId],
     /// The session's setting.
     pub mode: SpreadMode,
 }
 
-/// What the requests of a search are made of.
+/// The parts from which the requests of a search are built.
 #[derive(Debug)]
 struct Description<'a> {
     query: RemoteQuery,
     /// The filter, if query nodes evaluate it.
     filter: Option<Blob>,
-    /// Whether they do so for the first time, which takes longer.
+    /// Whether query nodes evaluate this filter for the first time, which takes longer.
     is_filter_new: bool,
     /// Each shard with the definition of its table.
     shards: Vec<SharedShard<'a>>,
@@ -93,38 +94,38 @@ struct Description<'a> {
 pub struct SpreadHits {
     /// The shard's position in the table.
     pub shard: usize,
-    /// Where the hits' columns are fetched.
+    /// The snapshot from which the hits' columns are fetched.
     pub rows: Arc<Snapshot>,
-    /// No row is in two lists.
+    /// The hits. No row appears in the hits of two results.
     pub hits: Vec<Hit>,
 }
 
-/// What a spread search did, for EXPLAIN ANALYZE.
+/// The statistics of a distributed search, for EXPLAIN ANALYZE.
 #[derive(Clone, Debug, Default)]
 pub struct SpreadStats {
-    /// Summed over all nodes.
+    /// The search statistics, summed over all nodes.
     pub search: SearchStats,
-    /// The answers of query nodes.
+    /// The responses of the query nodes.
     pub nodes: Vec<NodeShare>,
-    /// How often a segment was asked for again, on another node or on the gateway.
+    /// How often a segment's search was repeated, on another node or on the gateway.
     pub asked_again: usize,
     /// Whether the query nodes have evaluated the filter, and not the gateway.
     pub has_sent_filter: bool,
 }
 
-/// An answer of a query node.
+/// A summary of one response of a query node.
 #[derive(Clone, Debug)]
 pub struct NodeShare {
     /// The node's address.
     pub address: String,
-    /// The segments that it searched.
+    /// The number of segments that the node searched.
     pub segments: usize,
     /// How many of them it had in its cache.
     pub cached: usize,
 }
 
 impl QueryNodes {
-    /// Whether searches of a table with these snapshots are spread.
+    /// Whether searches of a table with these snapshots are distributed.
     pub fn spreads<'a>(
         &self,
         snapshots: impl IntoIterator<Item = &'a Arc<Snapshot>>,
@@ -138,8 +139,8 @@ impl QueryNodes {
         }
     }
 
-    /// Finds at least the k best rows of the table, in no order. Returns `None` if the search is not one to spread. `encode_filter`
-    /// returns `None` if no other node can evaluate the filter. Blocks.
+    /// Finds at least the k best rows of the table, in no order. Returns `None` if the search should not be distributed.
+    /// `encode_filter` returns `None` if no other node can evaluate the filter. Blocks.
     pub fn search(
         &self,
         search: SpreadSearch<'_>,
@@ -183,7 +184,8 @@ impl QueryNodes {
         Ok(Description { query: query.remote(fetched), filter, is_filter_new, shards, definitions })
     }
 
-    /// Has the future owners of a job's segments fetch them before searches ask for them. `sizes` are the table's segments without the job's result.
+    /// Makes the future owners of a job's segments prefetch them before searches need them. `sizes` are the table's segments
+    /// without the job's result.
     pub(crate) async fn preload(&self, mut sizes: Vec<SegmentSize>, publish: &Publish, control: &JobControl) {
         publish.apply_to_sizes(&mut sizes);
         if sizes.iter().map(|size| size.vector_bytes).sum::<u64>() <= self.memory.limit_bytes() as u64 {
@@ -195,7 +197,7 @@ impl QueryNodes {
             let link = &self.links[owners[sizes.iter().position(|size| size.id == id)?]];
             Some(async move { link.ask(&self.endpoint, &SearchRequest::Load(objects)).await })
         });
-        // A node that has not fetched them in time does so when it is asked.
+        // A node that has not fetched them in time does so at the first search.
         let (mut loaded, begun) = (std::pin::pin!(futures::future::join_all(loads)), Instant::now());
         while begun.elapsed() < PRELOAD_MAX && !control.cancel.load(Ordering::Acquire) {
             if tokio::time::timeout(PRELOAD_POLL, &mut loaded).await.is_ok() {

@@ -1,7 +1,7 @@
 //! Uploads checkpoints of all groups. A checkpoint names the live segments and does not copy them.
 //!
-//! With bucket durability, a checkpoint bounds the log that a start replays. Without it, the checkpoint is all that a recovery has, so
-//! the objects that it names are deleted only after the next one is stored.
+//! With bucket durability, a checkpoint bounds the log that a start replays. Without it, the checkpoint is all that a recovery
+//! has, so the objects that it names are deleted only after the next one is stored.
 
 use super::store::{CheckpointName, Ends, Header, Listing};
 use super::{Bucket, BucketHandle, BucketSync};
@@ -210,8 +210,8 @@ impl BucketSync {
         Ok(())
     }
 
-    /// Uploads the applied state, and deletes what it replaces. `log` is a log object whose entries have all been applied. Returns the
-    /// entries at which the state ends.
+    /// Uploads the applied state, and deletes what it replaces. `log` is a log object whose entries have all been applied.
+    /// Returns the entries at which the state ends.
     pub(super) async fn upload_checkpoint(
         self: &Arc<Self>,
         bucket: &Arc<Bucket>,

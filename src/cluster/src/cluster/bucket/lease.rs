@@ -1,7 +1,7 @@
 //! Keeps a single server that has been fenced from answering strong reads.
 //!
-//! A request that finds no fence shows that no successor had begun when it was sent. A successor waits for longer than the lease before it
-//! acknowledges anything, so reads need no request until then. Only reads renew the lease, and they write nothing.
+//! A request that finds no fence shows that no successor had begun when it was sent. A successor waits for longer than the lease
+//! before it acknowledges anything, so reads need no request until then. Only reads renew the lease, and they write nothing.
 
 use super::store::RecoveryStore;
 use super::writer::OpenLog;

@@ -41,7 +41,8 @@ impl ClusterConfig {
     }
 }
 
-/// Rebuilds the data directory of a single server with bucket durability, if it is empty or another server has written the log since.
+/// Rebuilds the data directory of a single server with bucket durability, if it is empty or another server has written the log
+/// since.
 pub(in crate::cluster) async fn start_from_bucket(config: &ClusterConfig) -> Result<()> {
     if !config.can_start_from_bucket() {
         return Ok(());
@@ -135,8 +136,8 @@ impl Source {
         read(&listing).map(|value| (listing, value))
     }
 
-    /// Prepares the start of a new database. The directory takes the identity of the first server that has tried this, because that one
-    /// may have marked the store and then lost its directory before its first checkpoint.
+    /// Prepares the start of a new database. The directory takes the identity of the first server that has tried this, because
+    /// that one may have marked the store and then lost its directory before its first checkpoint.
     fn found(&mut self) -> Result<()> {
         let url = redact_url(self.config.object_store.as_deref().unwrap_or_default());
         let (owner, node) = (ownership::read_owner(&self.objects, &url)?, self.folder.node);

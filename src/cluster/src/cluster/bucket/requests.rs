@@ -1,4 +1,5 @@
-//! The requests that the log and the checkpoints make of an object store. The simulation puts its own store behind them. Every method blocks.
+//! The requests that the log and the checkpoints make of an object store. The simulation puts its own store behind them. Every
+//! method blocks.
 
 use bytes::Bytes;
 use quiver_base::Result;

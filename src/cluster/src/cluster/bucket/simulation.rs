@@ -1,8 +1,8 @@
 //! Simulates single servers that take a bucket over from each other. A server may be paused at any request, and responses get
 //! lost.
 //!
-//! Fences, pieces, leases, checkpoints and pruning are the real ones. Raft and the tables are left out: the state is a list of commits.
-//! Every acknowledged commit must be in the state of every read that begins later.
+//! Fences, pieces, leases, checkpoints and pruning are the real ones. Raft and the tables are left out: the state is a list of
+//! commits. Every acknowledged commit must be in the state of every read that begins later.
 #![allow(clippy::unwrap_used)] // tests
 
 mod world;

@@ -1,9 +1,9 @@
 //! Reads and writes the objects under `recovery/` in an object store: checkpoints, pieces of the log, and fences. Every method
 //! blocks.
 //!
-//! A piece and a fence share the names `log/<number>`, and each is created with a conditional write. A writer takes the numbers after
-//! its own fence, so the first object that a successor creates is in its way. Fences are never deleted, because a paused writer could
-//! then take the number. See docs/internals/formats.md for the bytes.
+//! A piece and a fence share the names `log/<number>`, and each is created with a conditional write. A writer takes the numbers
+//! after its own fence, so the first object that a successor creates is in its way. Fences are never deleted, because a paused
+//! writer could then take the number. See docs/internals/formats.md for the bytes.
 
 use super::requests::Requests;
 use crate::backup::{PieceContent, Positions, Records, read_piece, write_piece};
@@ -348,8 +348,8 @@ impl RecoveryStore {
         read().ok_or_else(|| damaged(&name.path()))
     }
 
-    /// Deletes the listed checkpoints, and the listed pieces before a number. The last piece stays, because a later fence fills all
-    /// free numbers after it.
+    /// Deletes the listed checkpoints, and the listed pieces before a number. The last piece stays, because a later fence fills
+    /// all free numbers after it.
     pub(super) fn prune(&self, listing: &Listing, before: u64) -> Result<()> {
         let before = before.min(listing.last_piece().map_or(0, |last| last.number));
         let stays = LogObject::is_fence;

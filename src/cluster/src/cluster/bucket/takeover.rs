@@ -40,7 +40,8 @@ impl Head {
 }
 
 impl BucketSync {
-    /// Checks the object store before this node serves in these terms. With bucket durability, it also becomes the writer of the log.
+    /// Checks the object store before this node serves in these terms. With bucket durability, it also becomes the writer of the
+    /// log.
     pub(in crate::cluster) async fn take_store(self: &Arc<Self>, terms: &ServingTerms) -> Result<()> {
         let Some(bucket) = self.bucket.get() else { return self.history.begin_term(terms).await };
         bucket.checkpoints.begin_term();
@@ -146,7 +147,8 @@ impl BucketSync {
         ))
     }
 
-    /// Removes the receipt, without which a start rebuilds the directory, and returns the error that makes the server start again.
+    /// Removes the receipt, without which a start rebuilds the directory, and returns the error that makes the server start
+    /// again.
     fn rebuild_at_next_start(&self) -> Error {
         let receipt = self.replica.config.data_dir.join(RECEIPT_FILE);
         match std::fs::remove_file(&receipt) {
@@ -174,8 +176,8 @@ impl BucketSync {
         })
     }
 
-    /// Runs the last steps of a shutdown that need the log, and closes the log in the bucket. If the bucket does not respond, Raft is
-    /// stopped, so that nothing waits for it. Returns whether Raft still runs.
+    /// Runs the last steps of a shutdown that need the log, and closes the log in the bucket. If the bucket does not respond,
+    /// Raft is stopped, so that nothing waits for it. Returns whether Raft still runs.
     pub(in crate::cluster) async fn close_after(&self, steps: impl Future<Output = ()>) -> bool {
         let Some((bucket, log)) = self.bucket.get().zip(self.bucket.log()) else {
             steps.await;

@@ -114,7 +114,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Starts the thread, and returns when the bucket has all committed entries. Later entries are applied only once it has them, too.
+    /// Starts the thread, and returns when the bucket has all committed entries. Later entries are applied only once it has them,
+    /// too.
     pub(super) async fn start(self) -> Result<()> {
         let (log, (caught_up, started), (ends, ended)) =
             (self.log.clone(), oneshot::channel(), oneshot::channel());

@@ -1,5 +1,5 @@
-//! Lists of objects that garbage collection must leave alone, because another history may need them. An operator releases the objects by
-//! deleting the lists.
+//! Lists of objects that garbage collection must leave alone, because another history may need them. An operator releases the
+//! objects by deleting the lists.
 //!
 //! A list is the text object `kept/<random name>`. It has a title line with the version, one line for each path, and a line with
 //! the crc32c of everything before it.

@@ -117,7 +117,8 @@ impl Ledger {
     /// Protects the unknown objects of a store that lacks named ones, because a later history may have merged the missing objects
     /// into them. Call it between `record` and a deletion.
     ///
-    /// The record of another node is compared by log positions alone, and older copies of a whole cluster can reach these through elections.
+    /// The record of another node is compared by log positions alone, and older copies of a whole cluster can reach these through
+    /// elections.
     pub(super) fn keep_if_incomplete(&mut self, own: &dyn Standpoint) -> Result<()> {
         if !self.is_surveyed {
             let survey = self.survey(own)?;

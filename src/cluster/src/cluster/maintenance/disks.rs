@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 /// Rows take disk space twice for a while: in the log and in a segment.
 const COPIES: u64 = 2;
-/// The rows in memory are counted once in each round of maintenance. Within this many bytes of their bound, each writer counts them again.
+/// The rows in memory are counted once in each round of maintenance. Within this many bytes of their bound, each writer counts
+/// them again.
 const RECOUNT_BYTES: u64 = 256 << 20;
 /// How long CHECKPOINT waits for flushes and merges to make room for it, and how long it pauses between attempts.
 const CHECKPOINT_WAIT_MAX: Duration = Duration::from_secs(20);
@@ -135,8 +136,8 @@ impl Maintenance<'_> {
             || agenda.unflushed.most_staged() >= replica.config.storage.memtable_bytes_max as u64
     }
 
-    /// Takes a checkpoint for a user. A checkpoint contains the unflushed rows, so if the disk has no room for it, those rows are flushed
-    /// and the smaller state is tried.
+    /// Takes a checkpoint for a user. A checkpoint contains the unflushed rows, so if the disk has no room for it, those rows are
+    /// flushed and the smaller state is tried.
     pub async fn checkpoint_making_room(self) -> Result<()> {
         let deadline = Instant::now() + CHECKPOINT_WAIT_MAX;
         loop {

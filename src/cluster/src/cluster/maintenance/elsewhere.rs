@@ -62,7 +62,8 @@ pub(super) async fn run_elsewhere(
                             let order = JobOrder::new(&table, inputs, running.yields)?;
                             let publish =
                                 slot.run(&order, &running.control, &|| cluster.leadership.is_serving())?;
-                            // A node of an earlier release ignores the partition key, so the job would become due again and again.
+                            // A node of an earlier release ignores the partition key, so the job would become due again and
+                            // again.
                             if !publish.is_grouped_by(table.partition_key()) {
                                 return Err(Error::internal(
                                     "the node has not grouped the rows by their partition key",

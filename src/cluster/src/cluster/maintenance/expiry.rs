@@ -1,5 +1,5 @@
-//! Deletes expired rows in the background, on the leader. Each batch is an ordinary transaction, and nothing is remembered between
-//! batches, so a restart or a change of leader only delays the work. Merges then free the space, as after any DELETE.
+//! Deletes expired rows in the background, on the leader. Each batch is an ordinary transaction, and nothing is remembered
+//! between batches, so a restart or a change of leader only delays the work. Merges then free the space, as after any DELETE.
 
 use crate::{Cluster, TxnOptions};
 use quiver_base::{DatabaseId, Result, SqlState, TableId};

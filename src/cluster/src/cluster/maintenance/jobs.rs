@@ -131,8 +131,8 @@ impl Scheduler {
         JobKind::ALL.into_iter().filter(lacks).collect()
     }
 
-    /// Cancels a flush that waits for a graph, because its memory is needed for other rows. The flush that replaces it builds no
-    /// graph.
+    /// Cancels a flush that waits for a graph, because its memory is needed for other rows. The flush that replaces it does not
+    /// wait for one.
     pub(super) fn hurry(&self, shard: &Shard) {
         let state = self.state.lock();
         let of_shard = state.running.iter().filter(|running| running.job.shard == shard.id());
@@ -230,8 +230,8 @@ impl Scheduler {
         self.state.lock().backing_off.insert(job.shard, (Instant::now() + rest, job.kind));
     }
 
-    /// Fails with the reason if no further job of a shard can succeed on this node. A job may also have been [hurried](Self::hurry),
-    /// and the caller then asks for the next one.
+    /// Fails with the reason if no further job of a shard can succeed on this node. A job may also have been
+    /// [hurried](Self::hurry), and the caller then asks for the next one.
     fn check_work_continues(&self, cluster: &Cluster, place: &TableShard) -> Result<()> {
         if self.is_stopping() {
             return Err(Error::new(SqlState::ADMIN_SHUTDOWN, "the server is shutting down"));

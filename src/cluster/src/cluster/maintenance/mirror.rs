@@ -141,8 +141,8 @@ impl Mirror {
         }
     }
 
-    /// Whether this node is expected to search a shard, and therefore prefetches its objects. A streaming node fetches only what its
-    /// statements read, and no replica prefetches a table whose searches go to query nodes by default.
+    /// Whether this node is expected to search a shard, and therefore prefetches its objects. A streaming node fetches only what
+    /// its statements read, and no replica prefetches a table whose searches go to query nodes by default.
     pub(super) fn searches_here(&self, shard: ShardId) -> bool {
         let is_spread = |nodes: Arc<QueryNodes>| {
             let catalog = self.replica.meta.catalog();

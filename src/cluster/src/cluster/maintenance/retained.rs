@@ -50,7 +50,8 @@ impl Scheduler {
     }
 }
 
-/// The oldest timestamp at which a database is being read or may be read. Jobs keep every row version that is visible from then on.
+/// The oldest timestamp at which a database is being read or may be read. Jobs keep every row version that is visible from then
+/// on.
 pub(super) fn oldest_needed(replica: &Replica, group: &DataGroup, database: DatabaseId) -> Timestamp {
     group.leases.oldest(|| group.last_commit()).min(replica.meta.catalog().retained_from(database, clock()))
 }

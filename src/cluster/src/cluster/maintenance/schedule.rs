@@ -137,7 +137,8 @@ impl Scheduler {
         }));
     }
 
-    /// The shards whose flush or spill has just failed. A failed merge does not count, because it may have lacked the memory that they free.
+    /// The shards whose flush or spill has just failed. A failed merge does not count, because it may have lacked the memory that
+    /// they free.
     fn unable_to_flush(&self) -> HashSet<ShardId> {
         let (state, now) = (self.state.lock(), Instant::now());
         let failed = state

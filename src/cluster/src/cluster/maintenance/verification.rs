@@ -83,8 +83,8 @@ async fn check_now(shards: Vec<Arc<Shard>>, downloads: bool) -> Result<Findings>
 }
 
 impl Maintenance<'_> {
-    /// Verifies all live objects, on this node and in the bucket. Returns the number of damaged files that were fetched again; XX001 if an
-    /// object has no intact copy.
+    /// Verifies all live objects, on this node and in the bucket. Returns the number of damaged files that were fetched again;
+    /// XX001 if an object has no intact copy.
     pub async fn verify_objects(self) -> Result<u64> {
         let Findings { replaced, damaged } = check_now(self.cluster.replica.shards(), true).await?;
         match damaged.first() {

@@ -1,5 +1,7 @@
-//! Sequences as a transaction has made or restarted them. Its session takes values of them in memory; their positions go to the log with its
-//! edits, and are gone if it rolls back. Others wait until it has ended. Temporary sequences stay here after their commit.
+//! Keeps the sequences that a transaction has created or restarted.
+//!
+//! Its session takes their values in memory. Their positions go to the log with its edits, and are discarded if it rolls back.
+//! Other sessions wait until the transaction has ended. Temporary sequences stay here after their commit.
 
 use crate::cluster::sequences::{Key, steps};
 use parking_lot::Mutex;
@@ -8,10 +10,10 @@ use quiver_catalog::{Catalog, CatalogEdit, Sequence};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// What sessions have done to sequences and not committed.
+/// The uncommitted changes that sessions have made to sequences.
 #[derive(Debug, Default)]
 pub(crate) struct OwnSequences {
-    /// By session, database and oid.
+    /// The sequences by session, database and oid.
     all: Mutex<HashMap<(u64, Key), Own>>,
 }
 
@@ -22,9 +24,9 @@ struct Own {
     last: Option<i64>,
     /// Whether it is a committed temporary sequence.
     is_kept: bool,
-    /// The state of such a sequence before the open transaction altered it.
+    /// The state of a committed temporary sequence before the open transaction altered it.
     before: Option<(Sequence, Option<i64>)>,
-    /// What undoes each edit of the open transaction, from the one on that made the sequence its own.
+    /// How to undo each edit of the open transaction, starting with the edit that made the sequence the session's own.
     undo: Vec<Undo>,
 }
 
@@ -32,13 +34,13 @@ struct Own {
 enum Undo {
     /// The edit has made the sequence the session's own.
     Release,
-    /// It has moved the sequence or changed its steps. The values that were taken afterwards are undone with it.
+    /// The edit has moved the sequence or changed its steps. The values that were taken afterwards are undone with it.
     Restore(Sequence, Option<i64>),
     Nothing,
 }
 
 impl OwnSequences {
-    /// Notes an edit of a session. `before` is what others know, `after` what the session sees.
+    /// Records an edit of a session. `before` is the catalog that other sessions see, and `after` the one that this session sees.
     pub(crate) fn note(&self, session: u64, edit: &CatalogEdit, before: &Catalog, after: &Catalog) {
         let sequence_in = |catalog: &Catalog, (database, id): Key| {
             catalog.databases.get(&database).and_then(|database| database.sequences.get(&id)).cloned()
@@ -69,7 +71,7 @@ impl OwnSequences {
         }
     }
 
-    /// Writes where a committing session has come to into its edits.
+    /// Writes the current positions of a committing session's sequences into its edits.
     pub(crate) fn put_positions(&self, session: u64, edits: &mut [CatalogEdit]) {
         let own = self.all.lock();
         for edit in edits {
@@ -83,7 +85,7 @@ impl OwnSequences {
         }
     }
 
-    /// Edits have been committed or undone; the session may have others that it keeps.
+    /// Forgets edits that have been committed or undone. `kept` are the edits that the session still has.
     pub(crate) fn forget(&self, session: u64, edits: &[CatalogEdit], kept: &[CatalogEdit]) {
         let kept: HashSet<Key> = kept.iter().filter_map(sequence_of).collect();
         for key in edits.iter().filter_map(sequence_of) {
@@ -121,12 +123,12 @@ impl OwnSequences {
         self.all.lock().retain(|(owner, _), own| *owner != session || !own.is_kept);
     }
 
-    /// A sequence of the session, if it has made or restarted it, and the last value that it took.
+    /// The session's own copy of a sequence, if it has created or restarted it, and the last value that it took.
     pub(super) fn get(&self, session: u64, key: Key) -> Option<(Sequence, Option<i64>)> {
         self.all.lock().get(&(session, key)).map(|own| (own.sequence.clone(), own.last))
     }
 
-    /// Moves such a sequence. Returns whether there is one.
+    /// Sets the position of a session's own sequence. Returns whether the session has one.
     pub(super) fn set_position(
         &self,
         session: u64,
@@ -141,7 +143,7 @@ impl OwnSequences {
         true
     }
 
-    /// Values of such a sequence.
+    /// Takes `count` values from a session's own sequence. Returns `None` if the session has no such sequence.
     pub(super) fn take(&self, session: u64, key: Key, count: usize) -> Option<Result<Vec<i64>>> {
         let mut all = self.all.lock();
         let Own { sequence, last, .. } = all.get_mut(&(session, key))?;
@@ -176,7 +178,7 @@ impl Own {
         self.before.get_or_insert_with(|| (self.sequence.clone(), self.last));
     }
 
-    /// Goes on from the last value in the new way.
+    /// Applies a new definition, under which the sequence continues from its last value.
     fn redefine(&mut self, new: &Sequence) {
         self.remember();
         self.undo.push(if steps(&self.sequence) == steps(new) { Undo::Nothing } else { self.restoration() });

@@ -1,7 +1,9 @@
-//! One spread search: asks the owners of its segments, and searches the rows in memory and the small segments meanwhile.
+//! Runs one distributed search. It sends requests to the owners of the segments, and meanwhile searches the rows in memory and
+//! the small segments.
 //!
-//! A segment counts once some answer covers it. If its node fails or is late, the node that would own it without that one is asked. If no node is
-//! left, or all that were asked are overdue, the gateway searches it. So an answer is never short, whatever happens to query nodes.
+//! A segment is done once any response covers it. If its node fails or is late, the request goes to the node that would own the
+//! segment without that one. If no node is left, or all that were asked are overdue, the gateway searches the segment. The result
+//! is therefore complete, whatever happens to the query nodes.
 
 use super::latency::SearchKind;
 use super::replies::Replies;
@@ -17,16 +19,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
-/// Nodes that are asked for a segment before the gateway searches it; an error counts as half of them, as it may lie in the search itself.
+/// The most nodes that are asked for a segment before the gateway searches it. An error counts as half of them, because the
+/// search itself may cause it.
 const TRIES_MAX: u8 = 8;
 /// A node is overdue after this many times the time at which it is late, and not before `OVERDUE_MIN`.
 const OVERDUE_FACTOR: u32 = 4;
 const OVERDUE_MIN: Duration = Duration::from_secs(1);
-/// Overdue nodes make the next search wait longer, until a node is late only after this time.
+/// Overdue nodes make the next search wait longer before a node counts as late, up to this limit.
 const PATIENCE_MAX: Duration = Duration::from_secs(4);
-/// A node that has to fetch segments gets the time that this takes at so many bytes a second, too.
+/// A node that has to fetch segments gets extra time, calculated at this rate.
 const FETCH_BYTES_PER_SECOND: f64 = 20e6;
-/// Between looks for late nodes and for a cancellation.
+/// The interval between checks for late nodes and for a cancellation.
 const POLL: Duration = Duration::from_millis(5);
 
 /// A segment that query nodes can search.
@@ -39,14 +42,14 @@ struct Wanted {
 /// A request to a node. Dropping it closes the connection, which stops the search there.
 struct Call {
     node: usize,
-    /// Positions in [`Fanout::segments`]; none once the node has replied.
+    /// The requested segments, as positions in [`Fanout::segments`]. It is empty once the node has replied.
     segments: Vec<usize>,
     sent: Instant,
-    /// Bytes of those that the node is not known to have.
+    /// The bytes of the requested segments that the node is not known to have cached.
     cold_bytes: u64,
-    /// Another node may be asked if this one is late.
+    /// Whether a hedged request may be sent to another node if this one is late.
     may_hedge: bool,
-    /// The request has all that its digests stand for.
+    /// Whether the request has the full data in place of its digests.
     is_complete: bool,
     task: AbortHandle,
 }
@@ -57,18 +60,19 @@ impl Drop for Call {
     }
 }
 
-/// Why nodes are asked.
+/// Why a request is sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reason {
     /// No node works on the segments.
     First,
-    /// Their node is late.
+    /// The segments' node is late.
     Late,
-    /// Their node is late as it fetches segments. Only nodes that have one are asked, since others would be no quicker.
+    /// The segments' node is late because it is fetching them. Only nodes that have a segment cached are asked, since others
+    /// would be no faster.
     Fetching,
 }
 
-/// A spread search under way.
+/// A distributed search in progress.
 pub(super) struct Fanout<'a> {
     nodes: &'a QueryNodes,
     search: SpreadSearch<'a>,
@@ -76,11 +80,11 @@ pub(super) struct Fanout<'a> {
     kind: SearchKind,
     segments: Vec<Wanted>,
     calls: Vec<Call>,
-    /// By node: it has failed or been late in this search.
+    /// For each node, whether it has failed or been late in this search.
     avoided: Vec<bool>,
     replies: Arc<Replies>,
     found: Vec<SpreadHits>,
-    /// Answers of a late node and of its rival may overlap.
+    /// The rows found so far. The responses to a late request and to its hedged request may overlap.
     seen: HashSet<(usize, RowId)>,
     stats: SpreadStats,
 }
@@ -136,7 +140,7 @@ impl<'a> Fanout<'a> {
         (segment.shard, segment.part)
     }
 
-    /// The segments among `segments` that no answer covers yet.
+    /// The segments among `segments` that no response covers yet.
     fn open(&self, segments: impl IntoIterator<Item = usize>) -> Vec<usize> {
         segments.into_iter().filter(|at| !self.segments[*at].is_done).collect()
     }
@@ -204,7 +208,7 @@ impl<'a> Fanout<'a> {
         Ok(())
     }
 
-    /// Asks a second node for the segments of each node that is late. The first answer counts.
+    /// Sends hedged requests for the segments of each node that is late. The first response counts.
     fn hedge(&mut self, late_after: Duration) -> Result<()> {
         let mut late = [(Reason::Late, Vec::new()), (Reason::Fetching, Vec::new())];
         for call in &mut self.calls {
@@ -220,7 +224,7 @@ impl<'a> Fanout<'a> {
         Ok(())
     }
 
-    /// Searches the segments here whose nodes are all overdue.
+    /// Searches on the gateway the segments whose nodes are all overdue.
     fn take_over_overdue(&mut self, overdue_after: Duration) -> Result<()> {
         let fetching = |call: &Call| Duration::from_secs_f64(call.cold_bytes as f64 / FETCH_BYTES_PER_SECOND);
         let awaited = self.calls.iter().filter(|call| call.sent.elapsed() < overdue_after + fetching(call));
@@ -279,7 +283,7 @@ impl<'a> Fanout<'a> {
         }
         self.stats.nodes.push(NodeShare { address: link.address.clone(), segments: segments.len(), cached });
         self.stats.search.add(&answer.stats);
-        // The rows are counted from `open` on, whatever the limit.
+        // This only checks the memory limit, because `open` reserves memory for the rows regardless of it.
         drop(self.nodes.memory.try_reserve("rows of a query node", answer.bytes())?);
         let (rows, mut hits) = answer.open(&self.nodes.memory)?;
         hits.sort_by_key(|it| it.shard);
@@ -289,14 +293,15 @@ impl<'a> Fanout<'a> {
         Ok(())
     }
 
-    /// Searches segments here that query nodes were to search.
+    /// Searches on the gateway segments that were meant for query nodes.
     fn take_over(&mut self, segments: &[usize]) -> Result<()> {
         segments.iter().for_each(|at| self.segments[*at].is_done = true);
         let places: HashSet<_> = segments.iter().map(|at| self.place(*at)).collect();
         if places.is_empty() { Ok(()) } else { self.search_here(false, |place| places.contains(&place)) }
     }
 
-    /// Searches the segments that `has_segment` names by shard and part on this node, and the rows in memory if `with_memory` is set.
+    /// Searches the segments that `has_segment` names by shard and part on this node, and the rows in memory if `with_memory` is
+    /// set.
     fn search_here(&mut self, with_memory: bool, has_segment: impl Fn((usize, u32)) -> bool) -> Result<()> {
         let SpreadSearch { snapshots, query, .. } = self.search;
         let narrowed = |(shard, snapshot): (usize, &&Arc<Snapshot>)| {

@@ -1,4 +1,4 @@
-//! How long query nodes usually take, from which a gateway tells that one is late.
+//! Tracks the usual latency of query nodes, from which a gateway decides when to send a hedged request.
 
 use super::SpreadSearch;
 use parking_lot::Mutex;
@@ -10,12 +10,12 @@ use std::time::Duration;
 /// A node is late after this many times the usual time, and not before `LATE_MIN`.
 const LATE_FACTOR: u32 = 4;
 const LATE_MIN: Duration = Duration::from_millis(20);
-/// When a node is late while no time is known.
+/// The time after which a node is late while no latency is known yet.
 const LATE_AT_FIRST: Duration = Duration::from_secs(1);
-/// Kinds of searches whose usual times are remembered.
+/// The most kinds of searches whose usual times are remembered.
 const KINDS_MAX: usize = 16_384;
 
-/// Searches that take about equally long.
+/// A class of searches that take about equally long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct SearchKind {
     table: TableId,
@@ -46,7 +46,7 @@ impl SearchKind {
     }
 }
 
-/// The usual time of an answer for each kind of search.
+/// The usual response time for each kind of search.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies(Mutex<HashMap<SearchKind, Duration>>);
 
@@ -55,7 +55,8 @@ impl Latencies {
         self.0.lock().get(&kind).map_or(LATE_AT_FIRST, |usual| LATE_MIN.max(*usual * LATE_FACTOR))
     }
 
-    /// The average falls quickly and rises slowly, so that one slow answer does not put off the second question for the next.
+    /// Records a response time. The average falls quickly and rises slowly, so that one slow response does not delay the hedged
+    /// request of the next search.
     pub(super) fn note(&self, kind: SearchKind, took: Duration) {
         self.update(kind, |usual| match usual {
             None => took,
@@ -64,7 +65,8 @@ impl Latencies {
         });
     }
 
-    /// No node has answered in this time. Such searches may take longer, so the next one is not late before it.
+    /// Records that no node has responded within `waited`. Such searches may simply take longer, so the next one is not late
+    /// before then.
     pub(super) fn note_overdue(&self, kind: SearchKind, waited: Duration) {
         self.update(kind, |_| waited / LATE_FACTOR);
     }

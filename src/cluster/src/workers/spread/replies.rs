@@ -1,5 +1,5 @@
-//! Hands the replies of query nodes to the thread that runs a search. Waking that thread costs more than taking a reply, and the search
-//! needs all of them, so the thread is woken for several at once.
+//! Passes the replies of query nodes to the thread that runs a search. Waking that thread costs more than processing a reply, and
+//! the search needs all replies, so they are delivered in batches.
 
 use crate::workers::protocol::SearchReply;
 use parking_lot::{Condvar, Mutex};
@@ -7,10 +7,10 @@ use quiver_base::Result;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// So many replies wake the thread although more are to come, so that little work is left after the last one.
+/// This many waiting replies wake the thread although more are to come, so that little work is left after the last one.
 const WAITING_MAX: usize = 16;
 
-/// A reply, with the position of its call and the moment at which it came.
+/// A reply, with the position of its call and the time of its arrival.
 type Answered = (usize, Result<SearchReply>, Instant);
 
 /// The replies to the calls of one search.
@@ -36,7 +36,7 @@ impl Replies {
         state.has_rivals |= is_hedge;
     }
 
-    /// Takes the outcome of a call. A failure wakes the thread at once, because it has to ask another node.
+    /// Adds the outcome of a call. A failure wakes the thread immediately, because it has to ask another node.
     pub(super) fn add(&self, call: usize, reply: Result<SearchReply>) {
         let is_found = matches!(reply, Ok(SearchReply::Found(_)));
         let mut state = self.state.lock();

@@ -1,4 +1,5 @@
-//! The time and the bucket of a simulation. Each server has a thread, but only the one whose turn has come runs, so a seed determines the run.
+//! The time and the bucket of a simulation. Each server has a thread, but only the one whose turn has come runs, so a seed
+//! determines the run.
 
 use crate::cluster::bucket::requests::Requests;
 use bytes::Bytes;

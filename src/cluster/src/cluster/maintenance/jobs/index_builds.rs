@@ -38,8 +38,8 @@ impl IndexPart {
 }
 
 impl Maintenance<'_> {
-    /// Waits until an index covers the rows that its table has now. Small segments need no index files, and rows that arrive meanwhile are
-    /// indexed in the background. The wait also ends if the index or its table is dropped.
+    /// Waits until an index covers the rows that its table has now. Small segments need no index files, and rows that arrive
+    /// meanwhile are indexed in the background. The wait also ends if the index or its table is dropped.
     pub async fn wait_indexed(self, database: DatabaseId, table: TableId, index: IndexId) -> Result<()> {
         let catalog = self.cluster.catalog();
         let Some(found) = catalog.databases.get(&database).and_then(|it| it.tables.get(&table)) else {
@@ -106,7 +106,8 @@ impl Maintenance<'_> {
 }
 
 impl Scheduler {
-    /// Waits for the flush of a shard that is running now. It may have begun before the index existed, so its segment may lack the files.
+    /// Waits for the flush of a shard that is running now. It may have begun before the index existed, so its segment may lack
+    /// the files.
     async fn wait_for_flush(&self, shard: ShardId) {
         let mut ended = self.ended.subscribe();
         let newest = self.state.lock().next_id;
