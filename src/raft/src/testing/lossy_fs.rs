@@ -1,13 +1,12 @@
-//! A file layer that forgets, at a power cut, what was not fsynced.
+//! A file layer that loses unsynced changes at a simulated power cut.
 //!
-//! Modelled: writes, truncations and reservations are lost, kept, or kept in part (sectors of 512 bytes, in
-//! any order) unless the file was synced after them. A created, renamed or removed name is undone unless
-//! its folder was synced after it; of the changes since, any prefix may survive. An fsync that returned keeps
-//! its promise, unless `ignore_syncs` says otherwise: then a test must see loss. From the cut until `power_on` every
-//! operation fails, and files opened before the cut fail for ever.
+//! Writes, truncations and reservations are lost, kept, or kept in part (sectors of 512 bytes, in any order) unless the file was
+//! synced after them. Creating, renaming or removing a file may be undone unless its directory was synced afterwards; any prefix
+//! of the unsynced changes may survive. An fsync that returned is honoured, unless `ignore_syncs` applies, in which case a test
+//! must detect the loss. From the cut until `power_on` every operation fails, and files opened before the cut fail for ever.
 //!
-//! Not modelled: loss of folders themselves, bit rot, and the lock file and folder listing of raft-engine,
-//! which go to the real disk. Files lie on the real disk at their real paths.
+//! Not modelled are the loss of whole directories, bit rot, and raft-engine's lock file and directory listing, which go to the
+//! real disk. Files are stored on the real disk at their real paths.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -23,18 +22,18 @@ use crate::fs::{RaftFile, RaftFs};
 
 const SECTOR_LEN: usize = 512;
 
-/// What a power cut leaves of what was not synced.
+/// How much of the unsynced changes survives a power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Residue {
     /// Nothing: the disk as of the last fsyncs.
     Nothing,
-    /// Some of it: any sectors of any write, any prefix of a folder's changes.
+    /// Some of it: any sectors of any write, and any prefix of a directory's changes.
     Some,
     /// All of it: as if only the process had died.
     All,
 }
 
-/// Files that forget. Clones are handles of the same disk.
+/// A simulated disk that loses unsynced changes. Clones are handles to the same disk.
 #[derive(Clone, Default)]
 pub struct LossyFs(Arc<Mutex<Disk>>);
 
@@ -42,12 +41,12 @@ pub struct LossyFs(Arc<Mutex<Disk>>);
 struct Disk {
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
-    /// Names as the process sees them, and as the folders on disk have them.
+    /// The file names as the process sees them, and as they are durable on disk.
     names: BTreeMap<PathBuf, u64>,
     durable_names: BTreeMap<PathBuf, u64>,
-    /// Changes of names since their folder was synced.
+    /// The changes of names since their directory was last synced.
     name_changes: Vec<NameChange>,
-    /// Raised by a cut; files of an older generation are dead.
+    /// Incremented after each power cut. Files opened in an earlier generation are unusable.
     generation: u64,
     power_is_off: bool,
     operations: u64,
@@ -69,7 +68,7 @@ enum Change {
 
 struct NameChange {
     path: PathBuf,
-    /// The inode the name leads to afterwards; none if it is gone.
+    /// The inode that the name refers to after the change, or `None` if the name was removed.
     to: Option<u64>,
     /// Changes of one rename survive together.
     with_next: bool,
@@ -87,7 +86,7 @@ impl LossyFs {
         Self::default()
     }
 
-    /// From now on fsyncs of these files and folders do nothing and say they did.
+    /// From now on, fsyncs of the matching files and directories do nothing but report success.
     pub fn ignore_syncs(&self, of: fn(&Path) -> bool) {
         self.0.lock().ignored = Some(of);
     }
@@ -107,7 +106,7 @@ impl LossyFs {
         self.0.lock().operations
     }
 
-    /// Cuts the power right before the change that comes after so many more.
+    /// Allows this many more changes, then cuts the power right before the next one.
     pub fn cut_power_after(&self, operations: u64) {
         let mut disk = self.0.lock();
         disk.cut_at = Some(disk.operations + operations);
@@ -154,7 +153,7 @@ impl Disk {
         if self.power_is_off { Err(io::Error::other("the power is off")) } else { Ok(()) }
     }
 
-    /// The inode of a path; one found on the real disk only was there before and is durable.
+    /// The inode of a path. A file that is found only on the real disk existed earlier and counts as durable.
     fn inode(&mut self, path: &Path, create: bool) -> io::Result<u64> {
         if let Some(inode) = self.names.get(path) {
             return Ok(*inode);
@@ -176,7 +175,7 @@ impl Disk {
         Ok(inode)
     }
 
-    /// Undoes what was not synced, then does again what the dice keep of it.
+    /// Undoes all unsynced changes, then redoes the randomly chosen ones that survive.
     fn restore_contents(&mut self, residue: Residue, dice: &mut Dice) -> io::Result<()> {
         for inode in self.inodes.values_mut() {
             let changes = std::mem::take(&mut inode.unsynced);
@@ -259,7 +258,7 @@ impl LossyFile {
         Ok(disk)
     }
 
-    /// Changes the file, with its inode and its length before.
+    /// Counts a change and runs `act` with the file's inode and its length before the change.
     fn change(&self, act: impl FnOnce(&mut Inode, u64) -> io::Result<()>) -> io::Result<()> {
         let mut disk = self.disk()?;
         disk.change()?;
@@ -361,7 +360,7 @@ impl RaftFs for LossyFs {
         let mut disk = self.0.lock();
         let inode = disk.inode(from, false)?;
         if to.exists() {
-            // Known to the model before its name is taken away, so that the name can come back.
+            // Register the target in the model before it is replaced, so that a power cut can restore it.
             disk.inode(to, false)?;
         }
         disk.change()?;

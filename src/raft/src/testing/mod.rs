@@ -1,4 +1,5 @@
-//! What other crates' tests need to hurt a Raft cluster: files that forget, a network that fails, and a simulation of both in one thread.
+//! Fault injection for tests of Raft clusters, also in other crates: a file system that loses unsynced writes, an unreliable
+//! network, and a deterministic single-threaded simulation of both.
 #![allow(clippy::unwrap_used)] // a poisoned test is a failed test
 
 mod lossy_fs;
@@ -14,11 +15,11 @@ pub use simulation::{Links, Nemesis, SimulatedClock, Simulation, find_failure, r
 pub use stepped::Stepped;
 pub use waiting::{PATIENCE, eventually};
 
-/// A small generator of repeatable randomness (splitmix64).
+/// A small seeded pseudo-random generator (splitmix64).
 pub struct Dice(u64);
 
 impl Dice {
-    /// A generator whose throws are determined by `seed`.
+    /// A generator whose output is determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Dice(seed)
     }
@@ -32,7 +33,7 @@ impl Dice {
         (z ^ (z >> 31)) % n.max(1)
     }
 
-    /// True in `percent` of 100 throws.
+    /// True with a probability of `percent` percent.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }

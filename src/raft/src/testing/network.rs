@@ -1,4 +1,4 @@
-//! A network in memory between Raft nodes: it can lose, delay, double and cut. Knows frames only.
+//! An in-memory network between Raft nodes that can lose, delay and duplicate frames and partition the nodes.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
@@ -15,7 +15,7 @@ use super::Dice;
 use crate::node::RaftNode;
 use crate::wire::Wire;
 
-/// Joins nodes. Clones are handles of the same network.
+/// Connects nodes. Clones are handles to the same network.
 #[derive(Clone)]
 pub struct Network {
     state: Arc<Mutex<State>>,
@@ -31,7 +31,7 @@ struct State {
     delay_max: Duration,
     dice: Dice,
     delivered: u64,
-    /// The next so many frames of at least so many bytes are lost.
+    /// How many more large frames to lose, and the minimum size of such a frame.
     lose_large: (usize, usize),
 }
 
@@ -83,7 +83,7 @@ impl Network {
             delivered: 0,
             lose_large: (0, 0),
         }));
-        // The thread ends with the last sender; what is on its way then is lost.
+        // The thread ends when the last sender is dropped. Frames still in flight are then lost.
         let deliver_to = Arc::downgrade(&state);
         thread::spawn(move || {
             deliver(&queue, |frame| {
@@ -134,12 +134,12 @@ impl Network {
         self.state.lock().cut.insert((from, to));
     }
 
-    /// Mends all cuts.
+    /// Removes all partitions.
     pub fn heal(&self) {
         self.state.lock().cut.clear();
     }
 
-    /// Loses and doubles so many of 100 frames, and delays each by up to `delay_max`: they overtake.
+    /// Loses and duplicates the given percentages of frames, and delays each by up to `delay_max`, which reorders them.
     pub fn disturb(&self, loss_percent: u64, double_percent: u64, delay_max: Duration) {
         let mut state = self.state.lock();
         state.loss_percent = loss_percent;

@@ -1,9 +1,9 @@
-//! Nodes of a cluster in one thread: what time it is, what the network does, what disks keep and how clocks run all follow one
-//! seed, so that a run can be repeated step by step. Knows frames and files, not what is in them.
+//! Simulates the nodes of a cluster in one thread. One seed determines the timing, the network's behaviour, the data that disks
+//! keep and the speed of clocks, so a run can be repeated step by step. Frames and files are opaque to the simulation.
 //!
-//! Time goes from event to event: a node's tick, a step, a job, the arrival of a frame, the end of somebody's wait. Whoever runs a
-//! simulation lets its own tasks go on between two events. A clock that runs too slowly ticks so; one that jumps is a
-//! node that was held up for as long ([`Simulation::hold_up`]), as the event loop lets one tick pass however late it is.
+//! Time advances from event to event: a node's tick, a step, a job, the arrival of a frame or the end of a sleep. The test lets
+//! its own tasks run between two events. A slow clock is modelled by slower ticks. A clock jump is modelled by pausing the node
+//! for that long ([`Simulation::hold_up`]), because the event loop runs only one tick however late it is.
 
 mod clock;
 mod copies;
@@ -34,15 +34,15 @@ use crate::node::RaftNode;
 use copies::Standing;
 use network::{Outgoing, SimulatedWire};
 
-/// How long jobs take at most, if nobody says otherwise.
+/// The default maximum duration of a job.
 const JOB_TIME: Duration = Duration::from_millis(100);
 
-/// What can happen next.
+/// A scheduled event.
 enum Event {
     Tick(NodeId),
     Step(NodeId),
     Work(NodeId),
-    /// A node that has started asks whether it may take part.
+    /// A node that has started asks the others to confirm its incarnation.
     Consent(NodeId),
     Arrive {
         from: NodeId,
@@ -55,19 +55,19 @@ enum Event {
 /// A cluster whose every step follows from its seed.
 pub struct Simulation {
     clock: SimulatedClock,
-    /// What is planned, by time and by number: events of one moment happen in the order in which they were planned.
+    /// The scheduled events, by time and sequence number. Simultaneous events happen in the order in which they were scheduled.
     agenda: BTreeMap<(Duration, u64), Event>,
     planned: u64,
     dice: Dice,
-    /// What the network does to frames.
+    /// The faults of the network.
     pub links: Links,
-    /// How long a node's jobs take at most; at least half of it.
+    /// The maximum duration of a job. Each job takes at least half of it.
     pub job_time: Duration,
     sent: Outgoing,
     members: BTreeMap<NodeId, Member>,
     ended: Vec<NodeId>,
     outdated: Vec<NodeId>,
-    /// A bug that tests plant: nobody asks whether a disk is an older copy.
+    /// A bug that tests inject: no node checks whether a disk is an older copy.
     pub trusts_copies: bool,
     trace: DefaultHasher,
 }
@@ -79,7 +79,7 @@ struct Member {
     running: Option<(RaftNode, Stepped)>,
     failure: Option<Error>,
     tick: Duration,
-    /// How fast its clock runs, in percent.
+    /// The speed of the node's clock, in percent.
     speed: u32,
     held_up_until: Duration,
     is_step_planned: bool,
@@ -145,7 +145,7 @@ impl Simulation {
         Ok(raft)
     }
 
-    /// Drops what an earlier life of the node had planned.
+    /// Drops the events that were scheduled for the node before it stopped.
     fn forget_plans(&mut self, node: NodeId) {
         self.agenda.retain(|_, event| match event {
             Event::Tick(of) | Event::Step(of) | Event::Work(of) | Event::Consent(of) => *of != node,
@@ -167,23 +167,23 @@ impl Simulation {
         self.members.keys().copied().collect()
     }
 
-    /// Whether the node runs: it was started, and has not ended since.
+    /// Whether the node is running: it was started and has not ended since.
     pub fn is_running(&self, node: NodeId) -> bool {
         self.members[&node].running.is_some()
     }
 
-    /// How much was sent to a node in large frames: entries and snapshots.
+    /// The bytes sent to a node in large frames, which carry entries and snapshots.
     pub fn bulk_bytes(&self, to: NodeId) -> u64 {
         self.sent.bulk_bytes(to)
     }
 
-    /// Whether the node believes to lead anything.
+    /// Whether the node believes that it is the leader of any group.
     pub fn leads(&self, node: NodeId) -> bool {
         let running = self.members[&node].running.as_ref();
         running.is_some_and(|(raft, _)| raft.statuses().iter().any(|status| status.leads_in.is_some()))
     }
 
-    /// Nodes that have ended by themselves since somebody asked last.
+    /// The nodes that have stopped by themselves since the last call.
     pub fn ended(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.ended)
     }
@@ -193,10 +193,10 @@ impl Simulation {
         self.members[&node].failure.clone()
     }
 
-    /// Ends a node as a power cut does. Its disk keeps what was synced, and of the rest what `residue` says.
+    /// Stops a node as a power cut does. Its disk keeps all synced data, and the part of the rest that `residue` selects.
     pub fn cut_power(&mut self, node: NodeId, residue: Residue) {
         let seed = self.dice.below(u64::MAX);
-        // What it sent before is on its way.
+        // Frames that the node has already sent stay in flight.
         self.dispatch();
         let member = self.member(node);
         member.fs.cut_power();
@@ -207,12 +207,12 @@ impl Simulation {
         self.forget_plans(node);
     }
 
-    /// From now on the node's clock runs at so many percent.
+    /// Sets the speed of the node's clock, in percent.
     pub fn set_speed(&mut self, node: NodeId, percent: u32) {
         self.member(node).speed = percent;
     }
 
-    /// The node does nothing for a while, and does not know it.
+    /// Pauses the node for a while without the node noticing.
     pub fn hold_up(&mut self, node: NodeId, time: Duration) {
         let until = self.now() + time;
         self.member(node).held_up_until = until;
@@ -223,17 +223,17 @@ impl Simulation {
         self.clock.now()
     }
 
-    /// The time, to wait on.
+    /// The simulated clock, on which tasks can sleep.
     pub fn clock(&self) -> SimulatedClock {
         self.clock.clone()
     }
 
-    /// A number that tells apart runs in which anything happened otherwise.
+    /// A hash of the run's events, which differs between runs in which anything happened differently.
     pub fn trace(&self) -> u64 {
         self.trace.finish()
     }
 
-    /// Lets something else be part of the trace.
+    /// Adds a value to the trace.
     pub fn note(&mut self, what: impl Hash) {
         what.hash(&mut self.trace);
     }
@@ -243,7 +243,7 @@ impl Simulation {
         self.agenda.insert((self.now() + after, self.planned), event);
     }
 
-    /// Lets the next thing happen, then all tasks of this thread that it woke. For a tokio runtime of one thread.
+    /// Runs the next event, then all tasks of this thread that it woke. Requires a single-threaded tokio runtime.
     pub async fn next(&mut self) {
         self.advance();
         tokio::task::yield_now().await;
@@ -306,7 +306,7 @@ impl Simulation {
         self.dispatch();
     }
 
-    /// Plans steps and jobs of those that have any. A step takes a while, so that what comes meanwhile shares the next one.
+    /// Schedules steps and jobs for the nodes that have work. A step is delayed a little, so that input can accumulate for it.
     fn plan_steps(&mut self) {
         let mut found = Vec::new();
         for (node, member) in &mut self.members {
@@ -327,7 +327,7 @@ impl Simulation {
         }
     }
 
-    /// Takes what nodes have sent and plans when it arrives, if it does.
+    /// Collects the frames that nodes have sent, and schedules the arrival of those that are not lost.
     fn dispatch(&mut self) {
         for (from, to, frame) in self.sent.take() {
             if !self.members.contains_key(&to) {

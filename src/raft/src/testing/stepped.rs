@@ -1,4 +1,4 @@
-//! A node's Raft without threads and without a clock: whoever holds it does its steps and its jobs.
+//! A driver without threads or timers. The test that holds it runs the node's steps and jobs manually.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use crate::fs::RaftFs;
 use crate::node::RaftNode;
 use crate::wire::Wire;
 
-/// What runs in place of the node's threads. Calls of the [`RaftNode`] that wait for an answer get none before the next step,
-/// but for those that block: they step the node themselves.
+/// Replaces the node's threads. Async calls of the [`RaftNode`] get no reply before the next step. Blocking calls step the node
+/// themselves.
 #[derive(Clone, Default)]
 pub struct Stepped(Arc<Mutex<Option<Parts>>>);
 
@@ -39,7 +39,7 @@ impl Stepped {
         self.0.lock().as_ref().is_some_and(|parts| parts.event_loop.has_input())
     }
 
-    /// One step of the event loop. False if it has ended.
+    /// Runs one step of the event loop. Returns false if the loop has ended.
     pub fn step(&self, is_tick_due: bool) -> bool {
         let mut parts = self.0.lock();
         let goes_on =
@@ -50,12 +50,12 @@ impl Stepped {
         goes_on
     }
 
-    /// Whether the event loop waits for a job.
+    /// Whether a job is queued.
     pub fn has_job(&self) -> bool {
         self.0.lock().as_ref().is_some_and(|parts| !parts.jobs.is_empty())
     }
 
-    /// Does one job.
+    /// Runs one queued job.
     pub fn work(&self) {
         if let Some(parts) = &*self.0.lock()
             && let Ok(job) = parts.jobs.try_recv()
@@ -71,7 +71,7 @@ impl Driver for Stepped {
     }
 
     fn join(&self) {
-        // Locked: the last handle of the node goes during a step, which ends with that.
+        // The lock is held if the node's last handle is dropped during a step. The loop then ends with that step.
         while !self.0.is_locked() && self.step(false) {}
     }
 }

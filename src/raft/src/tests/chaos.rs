@@ -1,4 +1,4 @@
-//! Everything at once, at random: kills, torn files, partitions, losses, snapshots, moving leaders.
+//! Combines all faults at random: crashes, torn files, partitions, lost frames, snapshots and leadership transfers.
 
 use super::cluster::{Cluster, Start, write};
 use super::*;

@@ -1,4 +1,4 @@
-//! Three nodes over a network in memory: elections, partitions, lost disks, snapshots.
+//! Tests of three nodes on an in-memory network: elections, partitions, lost disks and snapshots.
 
 use std::collections::BTreeMap;
 
@@ -126,7 +126,7 @@ impl Cluster {
         self.network.partition(&[NodeId(id)], &others);
     }
 
-    /// Waits until all running nodes have applied the same, and it includes all of `acknowledged`.
+    /// Waits until all running nodes have applied the same entries, including all of `acknowledged`.
     pub(super) async fn agree_on(&self, acknowledged: &[String]) {
         let journals: Vec<_> =
             self.members.values().filter(|m| m.node.is_some()).map(|m| m.journal.clone()).collect();
@@ -141,7 +141,7 @@ impl Cluster {
     }
 }
 
-/// Proposes to whichever node leads, retrying what was certainly refused; stops at the first unknown outcome.
+/// Proposes to the current leader and retries proposals that were certainly refused. Stops at the first unknown outcome.
 pub(super) async fn write(nodes: &[RaftNode], name: &str, count: usize) -> Vec<String> {
     let mut acknowledged = Vec::new();
     let deadline = Instant::now() + Duration::from_secs(10);
@@ -164,7 +164,7 @@ pub(super) async fn write(nodes: &[RaftNode], name: &str, count: usize) -> Vec<S
     acknowledged
 }
 
-/// Promotes a learner once the leader has heard that it has everything.
+/// Promotes a learner once the leader knows that it has caught up.
 async fn promote(leader: &RaftNode, replica: u64) {
     let deadline = Instant::now() + PATIENCE;
     while let Err(e) = leader.promote(GROUP, ReplicaId(replica)).await {
@@ -220,7 +220,7 @@ async fn a_deposed_leader_refuses_and_its_waiters_learn_the_truth() {
     let old = cluster.leader().await;
     let before = write(&[cluster.node(old)], "before", 3).await;
     cluster.isolate(old);
-    // Appended by a leader that cannot reach anybody.
+    // This entry is appended by a leader that cannot reach any other node.
     let orphan = tokio::spawn({
         let node = cluster.node(old);
         async move { node.propose(GROUP, bytes("orphan")).await }
@@ -314,7 +314,7 @@ async fn a_lost_disk_comes_back_as_a_new_replica() {
     assert_eq!(status.learners, []);
     assert!(status.voters.contains(&ReplicaId(4)) && !status.voters.contains(&ReplicaId(lost)), "{status:?}");
 
-    // It counts: with the third node gone, the new replica makes the quorum, even after a restart.
+    // The new replica's vote counts: with the third node gone, it completes the quorum, even after a restart.
     let third = cluster.others(leader).into_iter().find(|id| *id != lost).unwrap();
     cluster.stop(third);
     cluster.kill(lost);
@@ -342,7 +342,7 @@ async fn a_follower_left_behind_a_purge_gets_a_snapshot() {
     cluster.start(late, Start::Open);
     cluster.agree_on(&acknowledged).await;
     assert!(cluster.journal(late).with(|j| j.restored) >= 2, "first checkpoint at start, then a snapshot");
-    // Restarted after the snapshot, it goes on from there.
+    // After a restart, the node continues from the snapshot.
     cluster.kill(late);
     cluster.start(late, Start::Open);
     acknowledged.extend(write(&cluster.running(), "b", 5).await);

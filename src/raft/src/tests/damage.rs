@@ -1,4 +1,4 @@
-//! Damaged files: named, and never skipped.
+//! Tests that a damaged file is reported by name and never skipped.
 
 use std::fs;
 use std::path::PathBuf;
@@ -78,20 +78,20 @@ async fn damage_inside_the_log_is_named() {
         assert!(message.contains(log.file_name().unwrap().to_str().unwrap()), "{message}");
         flip(log, len - 10);
     }
-    // In the last file too, where raft-engine alone would cut silently.
+    // Damage in the last file is reported too, although raft-engine alone would silently truncate it.
     flip(logs.last().unwrap(), 100);
     refused(config.clone());
     flip(logs.last().unwrap(), 100);
-    // A file in the middle that is gone.
+    // A file in the middle is missing.
     let middle = &logs[logs.len() - 2];
     fs::rename(middle, dir.path().join("aside")).unwrap();
     assert!(refused(config.clone()).contains("is missing"));
     fs::rename(dir.path().join("aside"), middle).unwrap();
-    // All of them: the checkpoint knows that there was a log.
+    // All log files are missing, but the checkpoint shows that there was a log.
     for log in &logs {
         fs::remove_file(log).unwrap();
     }
-    // The rewrite queue may still know the group, though not its state.
+    // The rewrite queue may still contain the group's entries, though not its state.
     let message = refused(config);
     assert!(
         message.contains("there is a checkpoint at") || message.contains("its state is missing"),

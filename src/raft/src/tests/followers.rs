@@ -1,4 +1,4 @@
-//! What a leader does for followers that are behind: in simulated time, so that nothing depends on how fast the test runs.
+//! Tests of how a leader treats lagging followers. They run in simulated time, so they do not depend on the machine's speed.
 
 use tempfile::TempDir;
 
@@ -13,7 +13,7 @@ struct Trio {
 }
 
 impl Trio {
-    /// Three nodes of which the first leads.
+    /// Starts three nodes, of which the first is the leader.
     async fn new(change: fn(&mut RaftConfig)) -> Trio {
         let disks = tempfile::tempdir().unwrap();
         let mut trio = Trio { simulation: Simulation::new(1), nodes: Vec::new(), change, _disks: disks };
@@ -47,7 +47,7 @@ impl Trio {
         self.nodes[id - 1].1.clone()
     }
 
-    /// Lets time pass while something is done.
+    /// Runs the simulation until `work` completes.
     async fn run<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
         loop {
@@ -80,7 +80,7 @@ impl Trio {
         }
     }
 
-    /// Takes a checkpoint; returns the first index of the leader's log behind it.
+    /// Takes a checkpoint. Returns its index and the first index of the leader's log afterwards.
     async fn checkpoint(&mut self) -> (u64, u64) {
         let leader = self.node(1);
         let index = self.run(async { leader.checkpoint(GROUP).await }).await.unwrap();
@@ -92,7 +92,7 @@ impl Trio {
 #[tokio::test]
 async fn entries_stay_for_a_follower_that_answers_and_not_for_a_dead_one() {
     let mut trio = Trio::new(|config| config.keep_bytes = 64 << 10).await;
-    // It was heard a moment ago, and what is sent now is lost.
+    // The follower has responded recently, but frames sent to it from now on are lost.
     trio.simulation.links.cut(NodeId(1), NodeId(3));
     trio.write(30).await;
     let (index, first) = trio.checkpoint().await;
@@ -101,7 +101,7 @@ async fn entries_stay_for_a_follower_that_answers_and_not_for_a_dead_one() {
     trio.until(|it| it.journal(3).texts().len() == 30).await;
     assert_eq!(trio.journal(3).with(|state| state.restored), 0, "it needed no snapshot");
 
-    // Further behind than the bound allows.
+    // The follower falls further behind than the limit allows.
     trio.simulation.links.cut(NodeId(1), NodeId(3));
     trio.write(100).await;
     let (index, first) = trio.checkpoint().await;
@@ -122,7 +122,7 @@ async fn a_snapshot_that_is_still_being_sent_is_not_sent_again() {
     trio.write(60).await;
     trio.checkpoint().await;
     let before = trio.simulation.bulk_bytes(NodeId(3));
-    // Three times as long as a snapshot may take to get an answer once it has left.
+    // The transfer takes three times as long as the timeout for a snapshot that has been sent.
     trio.simulation.links.slow_down(NodeId(3), 2 << 10);
     trio.nodes[2] = trio.start(3);
     trio.until(|it| it.journal(3).texts().len() == 60).await;
@@ -154,7 +154,7 @@ async fn a_follower_goes_on_while_its_snapshot_is_decoded() {
     trio.nodes[2] = trio.start(3);
     let term = trio.node(1).leader_term(GROUP);
     trio.until(|it| it.simulation.bulk_bytes(NodeId(3)) > 60 << 10).await;
-    // Nothing else is left to do on any node, and this takes longer than a follower waits for its leader.
+    // All nodes are otherwise idle, and the job for the snapshot takes longer than an election timeout.
     trio.simulation.job_time = Duration::from_secs(20);
     trio.pass(9000).await;
     assert_eq!(trio.journal(3).texts(), Vec::<String>::new(), "its checkpoint at the start");

@@ -1,4 +1,4 @@
-//! Proposals that come at the same time, from threads that may block.
+//! Tests of concurrent proposals from threads that may block.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::channel;

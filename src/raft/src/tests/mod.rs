@@ -1,4 +1,4 @@
-//! Promises of this crate, one file for each kind of trouble. Everything runs on a clock of 10 ms.
+//! Tests of this crate's guarantees, with one file for each kind of failure. Tests in real time use ticks of 10 ms.
 #![allow(clippy::unwrap_used)] // tests
 
 mod chaos;

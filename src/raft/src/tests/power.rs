@@ -1,4 +1,4 @@
-//! Power cuts: nothing acknowledged is lost, whatever the disk kept of the rest; and the tests would see it.
+//! Tests that a power cut loses no acknowledged entry, whatever unsynced data survives, and that the tests would detect a loss.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,10 +8,10 @@ use quiver_base::SqlState;
 use super::*;
 use crate::testing::{Dice, LossyFs, Residue};
 
-/// Tells files and folders apart.
+/// Selects files and directories by path.
 type Which = fn(&Path) -> bool;
 
-/// Proposes from several tasks until the power goes; returns what was acknowledged.
+/// Proposes from several tasks until the power is cut, and returns the acknowledged entries.
 async fn write_until_cut(node: &RaftNode, round: u64) -> Vec<String> {
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
     let writers: Vec<_> = (0..4)
@@ -40,8 +40,8 @@ async fn write_until_cut(node: &RaftNode, round: u64) -> Vec<String> {
     Arc::try_unwrap(acknowledged).unwrap().into_inner()
 }
 
-/// Cuts the power at random points, again and again on the same disk; returns what was lost.
-/// `lies_about`: what the disk does not sync although it says so.
+/// Cuts the power repeatedly at random points on the same disk, and returns the entries that were lost.
+/// `lies_about` selects the paths whose fsyncs the disk ignores.
 async fn cut_again_and_again(seed: u64, rounds: u64, lies_about: Option<fn(&Path) -> bool>) -> Vec<String> {
     let dir = tempfile::tempdir().unwrap();
     let fs = LossyFs::new();
@@ -53,7 +53,7 @@ async fn cut_again_and_again(seed: u64, rounds: u64, lies_about: Option<fn(&Path
     let config = RaftConfig { log_file_bytes: 16 << 10, ..RaftConfig::for_tests(NodeId(1), dir.path()) };
     for round in 0..rounds {
         fs.cut_power_after(dice.below(if round == 0 { 20 } else { 150 }));
-        // The power may go while the node starts.
+        // The power may be cut while the node starts.
         match open_with(config.clone(), Arc::new(fs.clone())) {
             Ok((node, _journal)) => {
                 acknowledged.extend(write_until_cut(&node, round).await);
@@ -83,7 +83,7 @@ async fn power_cuts_lose_nothing_acknowledged() {
     }
 }
 
-/// Each fsync that the node does, left out alone: acknowledged entries are lost, or the next start says what is missing.
+/// Omits each kind of fsync in turn. Either acknowledged entries must be lost, or the next start must report what is missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_fsync_is_needed() {
     let kinds: [(&str, Which); 6] = [

@@ -1,4 +1,4 @@
-//! A group that says little beside one that says much: the log's files with its last words go, and what they said must not be forgotten.
+//! Tests a rarely written group beside a busy one. The log files with its last records are removed, but nothing may be lost.
 
 use super::*;
 
@@ -23,7 +23,7 @@ async fn a_quiet_group_goes_on_after_every_start() {
         }
         leads(&node).await;
         eventually("the quiet one leads", || node.is_leader(QUIET)).await;
-        // What is moved to another file first, then what is cut where it is.
+        // First cover entries that are rewritten to another file, then entries that are truncated in place.
         for says_more in [true, false, false] {
             said.push(format!("{start}-{}", said.len()));
             node.propose(QUIET, bytes(&said[said.len() - 1])).await.unwrap();
@@ -38,7 +38,7 @@ async fn a_quiet_group_goes_on_after_every_start() {
     }
 }
 
-/// Enough for several files of the log.
+/// Writes enough entries to fill several log files.
 async fn say_much(node: &RaftNode) {
     for i in 0..60 {
         node.propose(GROUP, bytes(&format!("{i}-{}", "x".repeat(1000)))).await.unwrap();

@@ -1,4 +1,4 @@
-//! One node alone: what is acknowledged is there after a restart.
+//! Tests of a single node, such as that acknowledged entries survive a restart.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -76,7 +76,7 @@ async fn bounds_are_kept() {
     let elsewhere = node.propose(GroupId(8), bytes("x")).await.unwrap_err();
     assert_eq!(elsewhere.state(), SqlState::CANNOT_CONNECT_NOW);
 
-    // The first proposal holds up whoever carries it out; of two more one finds no place.
+    // The first proposal blocks the thread that commits it. Of two more proposals, one finds the queue full.
     let (release, gate) = std::sync::mpsc::channel::<()>();
     let (enter, entered) = tokio::sync::oneshot::channel();
     let blocked = tokio::spawn({
@@ -130,7 +130,7 @@ async fn a_full_log_is_checkpointed_and_its_files_go() {
         ..RaftConfig::for_tests(NodeId(1), dir.path())
     };
     let (node, journal) = open_with(config.clone(), Arc::new(DiskFs)).unwrap();
-    // A group that says little must not keep the files of one that says much.
+    // A rarely written group must not prevent the removal of a busy group's log files.
     let quiet = Journal::default();
     node.create_group(GroupId(1), &[peer(1)], Box::new(quiet.clone())).unwrap();
     leads(&node).await;
@@ -155,8 +155,8 @@ async fn a_full_log_is_checkpointed_and_its_files_go() {
     assert_eq!(quiet.texts(), ["quiet"]);
 }
 
-/// As a large load: few entries, each a good part of what the log may hold. Jobs are done as soon as there are any, so that it does not
-/// depend on who gets the processors.
+/// Models a bulk load: few entries, each a sizeable part of the log's limit. Jobs run as soon as they are queued, so the result
+/// does not depend on CPU scheduling.
 #[tokio::test]
 async fn large_entries_do_not_keep_the_log_full_nor_checkpoints_busy() {
     let dir = tempfile::tempdir().unwrap();
@@ -176,7 +176,7 @@ async fn large_entries_do_not_keep_the_log_full_nor_checkpoints_busy() {
             stepped.work();
         }
     };
-    // Half of it in another group, which then says little.
+    // Half of the load goes to another group, which then becomes quiet.
     for group in [GROUP, GroupId(1)] {
         node.create_group(group, &[peer(1)], Box::new(Forgetful)).unwrap();
     }
@@ -238,7 +238,7 @@ async fn a_replica_can_follow_one_whose_removal_a_crash_cut_off() {
     node.destroy_group(GROUP).await.unwrap();
     std::fs::write(dir.path().join(&name), left).unwrap();
 
-    // The same replica has lost its log, and with it what it promised.
+    // The same replica must not rejoin: it has lost its log, and with it its promises.
     let lost = node.join_group(GROUP, ReplicaId(1), Box::new(Journal::default())).unwrap_err();
     assert_eq!(lost.state(), SqlState::DATA_CORRUPTED, "{lost}");
     node.join_group(GROUP, ReplicaId(2), Box::new(Journal::default())).unwrap();
@@ -285,7 +285,7 @@ impl StateMachine for Forgetful {
     fn leadership(&mut self, _event: Leadership) {}
 }
 
-/// A store that counts what it is given.
+/// A checkpoint store that counts the checkpoints it stores.
 struct CountingStore {
     inner: FileCheckpoints,
     count: AtomicUsize,
@@ -306,7 +306,7 @@ impl CheckpointStore for CountingStore {
     }
 }
 
-/// A store whose disk is full while told so.
+/// A checkpoint store that reports a full disk while `full` is set.
 struct FullStore {
     inner: FileCheckpoints,
     full: AtomicBool,
@@ -352,7 +352,7 @@ async fn a_checkpoint_that_fails_keeps_the_log_and_is_tried_again() {
     eventually("it is tried again", || node.status(GROUP).unwrap().checkpoint_index.0 > 15).await;
 }
 
-/// A wire that counts what it is given.
+/// A wire that counts the frames it is asked to send.
 #[derive(Default)]
 struct Counter(AtomicUsize);
 

@@ -1,4 +1,4 @@
-//! The time of a simulation, and those who wait for some of it to pass.
+//! The clock of a simulation, and the tasks that sleep on it.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -17,7 +17,7 @@ pub struct SimulatedClock(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     now: Duration,
-    /// By time, then in the order in which they began to wait.
+    /// The sleeping tasks, by wake-up time and then in the order in which they began to sleep.
     waiting: BTreeMap<(Duration, u64), oneshot::Sender<()>>,
     waits: u64,
 }
@@ -28,7 +28,7 @@ impl SimulatedClock {
         self.0.lock().now
     }
 
-    /// Waits for so much simulated time.
+    /// Sleeps for a duration of simulated time.
     pub async fn sleep(&self, time: Duration) {
         let (wake, woken) = oneshot::channel();
         {
@@ -37,11 +37,11 @@ impl SimulatedClock {
             let key = (state.now + time, state.waits);
             state.waiting.insert(key, wake);
         }
-        // The simulation is over if it is gone.
+        // The sender is dropped only when the simulation is over.
         let _over = woken.await;
     }
 
-    /// What the work gives, or nothing if it takes longer than this.
+    /// Returns the result of `work`, or `None` if it takes longer than `limit`.
     pub async fn timeout<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
         let (mut work, mut late) = (pin!(work), pin!(self.sleep(limit)));
         poll_fn(|context| match work.as_mut().poll(context) {
@@ -55,7 +55,7 @@ impl SimulatedClock {
         self.0.lock().now = now;
     }
 
-    /// Lets the time go on to the end of the next wait, unless something else is planned before that.
+    /// Advances the time to the next wake-up and wakes that task, unless an event is planned earlier. Returns whether it did.
     pub(super) fn wake_next(&self, planned: Option<Duration>) -> bool {
         let mut state = self.0.lock();
         let is_next = |at: Duration| planned.is_none_or(|planned| at <= planned);

@@ -1,5 +1,5 @@
-//! Copies of disks that are put back later, and what keeps such a node from voting: each start has to be agreed to by others, as
-//! `quiver_raft::Incarnations` says and a server does with its neighbours.
+//! Simulates disks that are copied and later restored, and the protocol that keeps such a node from voting. As in a real server,
+//! other nodes must confirm each start; see `quiver_raft::Incarnations`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use crate::incarnation::{Incarnation, Incarnations};
 use crate::testing::Residue;
 use crate::{LogEnd, Status};
 
-/// Between two rounds of questions.
+/// The interval between two rounds of requests for confirmation.
 const ROUND: Duration = Duration::from_millis(100);
 
 /// A node's right to take part.
@@ -21,27 +21,27 @@ const ROUND: Duration = Duration::from_millis(100);
 pub(super) struct Standing {
     incarnations: Option<Incarnations>,
     takes_part: bool,
-    /// Changes with each copy of its folder, as the time does when a folder was made.
+    /// Stands for the directory's creation time. It changes each time that a copy is restored.
     made: u64,
-    /// Of a node that learns anew, so that others take it for another one.
+    /// Raised when the node starts over with an empty disk, so that the others treat it as a different node.
     identity: u64,
-    /// The floors that its logs have still to reach.
+    /// The floors that the node's logs still have to reach.
     floors: BTreeMap<GroupId, LogEnd>,
 }
 
 impl Standing {
-    /// Who has sent a frame, if it may send any.
+    /// The identity and incarnation that the node's frames carry, or `None` if it may not send any.
     pub(super) fn sender(&self) -> Option<(u64, Incarnation)> {
         let own = self.incarnations.as_ref().filter(|_| self.takes_part)?.own();
         Some((self.identity, own))
     }
 
-    /// Whether a frame may come in. What is noted of its sender is durable first.
+    /// Whether to accept a frame. Its sender's incarnation is recorded durably first.
     pub(super) fn lets_in(&mut self, from: NodeId, (identity, said): (u64, Incarnation)) -> bool {
         self.takes_part && self.hears(from, identity, said) == Some(true)
     }
 
-    /// Whether it agrees to somebody's start; nothing if its disk fails.
+    /// Whether this node confirms another node's incarnation. `None` if its disk fails.
     fn hears(&mut self, from: NodeId, identity: u64, said: Incarnation) -> Option<bool> {
         let from = NodeId(from.0 + (identity << 32));
         self.incarnations.as_mut()?.hear(from, said, "").ok()
@@ -53,7 +53,7 @@ impl Member {
         self.dir.with_extension("copy")
     }
 
-    /// Begins a start, which nobody has agreed to yet.
+    /// Begins an incarnation, which no node has confirmed yet.
     pub(super) fn begin(&mut self, token: u64) -> Result<()> {
         let dir = self.dir.join("raft");
         let begun =
@@ -65,7 +65,7 @@ impl Member {
 }
 
 impl Simulation {
-    /// Ends a node in good order, and copies its disk.
+    /// Shuts a node down cleanly and copies its disk.
     pub fn stop_and_copy(&mut self, node: NodeId) {
         if let Some((raft, _)) = &self.member(node).running {
             raft.stop();
@@ -88,7 +88,7 @@ impl Simulation {
         self.members[&node].copy_place().exists()
     }
 
-    /// Puts the copy of a node's disk in the place of its disk, while the node is off.
+    /// Replaces a node's disk with its copy. The node must be off.
     pub fn put_copy_back(&mut self, node: NodeId) {
         self.roll_back(node);
         self.member(node).standing.made += 1;
@@ -101,7 +101,7 @@ impl Simulation {
         replace(&member.copy_place(), &member.dir);
     }
 
-    /// Empties the disk of a node, which comes back as another one.
+    /// Empties a node's disk, so that the node comes back under a new identity.
     pub fn begin_anew(&mut self, node: NodeId) {
         self.cut_power(node, Residue::All);
         let member = self.member(node);
@@ -110,17 +110,17 @@ impl Simulation {
         member.standing.identity += 1;
     }
 
-    /// Whether every node has been agreed to.
+    /// Whether every node's incarnation has been confirmed.
     pub fn all_take_part(&self) -> bool {
         self.members.values().all(|member| member.standing.takes_part)
     }
 
-    /// Nodes whose disk turned out to be an older copy since somebody asked last. They take no part.
+    /// The nodes whose disks turned out to be older copies since the last call. They do not take part in the cluster.
     pub fn outdated(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.outdated)
     }
 
-    /// Asks the others whether a node may take part, as far as they can be reached.
+    /// Asks all reachable nodes to confirm a node's incarnation.
     pub(super) fn ask_for_consent(&mut self, node: NodeId) {
         let member = &self.members[&node];
         let Some((raft, _)) = &member.running else { return };
@@ -173,7 +173,7 @@ impl Simulation {
         }
     }
 
-    /// Notes that a copy has caught up, or looks again later.
+    /// Records that a restored node has reached its floors, or schedules another check.
     fn look_at_floors(&mut self, node: NodeId, statuses: &[Status]) {
         let standing = &mut self.member(node).standing;
         let is_reached = |status: &Status| {
@@ -199,7 +199,7 @@ fn floors(own: &[Status], answers: &[Status]) -> Option<BTreeMap<GroupId, LogEnd
     own.iter().map(floor).collect()
 }
 
-/// Makes one folder what the other is.
+/// Replaces the directory `to` with a copy of `from`.
 fn replace(from: &Path, to: &Path) {
     if to.exists() {
         std::fs::remove_dir_all(to).unwrap();

@@ -1,4 +1,4 @@
-//! What goes wrong in a simulation, at random: the network, machines and clocks fail side by side, each for a while.
+//! Injects random faults into a simulation. The network, machines and clocks fail independently, each for a limited time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,25 +8,25 @@ use quiver_base::NodeId;
 use super::{JOB_TIME, Simulation};
 use crate::testing::{Dice, Residue};
 
-/// How long one state of the network lasts at most: long enough for an election in a part of it.
+/// The maximum duration of one state of the network. It is long enough for an election within a partition.
 const LINKS_MS: u64 = 5000;
-/// Between two machines that fail, at most.
+/// The maximum interval between two machine failures.
 const MACHINES_MS: u64 = 4000;
-/// Between two clocks that change, at most.
+/// The maximum interval between two clock faults.
 const CLOCKS_MS: u64 = 4000;
 /// How long a machine is down at most.
 const DOWN_MS: u64 = 2500;
 
-/// Hurts a cluster until it is told to end.
+/// Injects faults into a cluster until it is told to end.
 pub struct Nemesis {
     dice: Dice,
-    /// When links, machines and clocks are due.
+    /// When the next faults of links, machines and clocks are due.
     due: [Duration; 3],
     /// Nodes that are down, and when they are started again.
     down: BTreeMap<NodeId, Duration>,
-    /// Nodes that may end by themselves, as their disk fails or their power goes in the midst of a write.
+    /// Nodes that may stop by themselves, because their disk fails or their power is cut during a write.
     doomed: BTreeSet<NodeId>,
-    /// How many disks may still be replaced by copies that were taken before. More than a minority at once is more than a cluster bears.
+    /// How many more disks may be replaced by earlier copies. A cluster tolerates this only for a minority at a time.
     pub restores: usize,
 }
 
@@ -39,14 +39,14 @@ impl Nemesis {
         Nemesis { dice, due, down: BTreeMap::new(), doomed: BTreeSet::new(), restores: 0 }
     }
 
-    /// Does what is due; returns nodes that are to be started now. A node that ended without a reason is a failure.
+    /// Injects the faults that are due, and returns the nodes to start now. Panics if a node has stopped without a reason.
     pub fn act(&mut self, simulation: &mut Simulation) -> Vec<NodeId> {
         let now = simulation.now();
         for node in simulation.ended() {
             assert!(self.doomed.contains(&node), "node {node} has ended: {:?}", simulation.failure(node));
             self.take_down(simulation, node);
         }
-        // Without power nothing goes on, whether it would have written or not.
+        // A node without power must stop even if it has not tried to write.
         let dark = |node: &&NodeId| simulation.disk(**node).is_off();
         if let Some(node) = self.doomed.iter().find(dark).copied() {
             self.take_down(simulation, node);
@@ -83,7 +83,7 @@ impl Nemesis {
         std::mem::take(&mut self.down).into_keys().collect()
     }
 
-    /// Half of the time it is somebody who leads.
+    /// Picks a node at random, restricting the choice to leaders half of the time.
     fn victim(&mut self, simulation: &Simulation) -> NodeId {
         let nodes = simulation.nodes();
         let leading: Vec<_> = nodes.iter().copied().filter(|node| simulation.leads(*node)).collect();
@@ -98,14 +98,14 @@ impl Nemesis {
         match self.dice.below(8) {
             0 => {}
             1..=3 => {
-                // Any two sides; with a majority on one of them or, of many nodes, on none.
+                // A random partition into two sides, of which neither need have a majority.
                 let company = self.dice.below(60);
                 for node in simulation.nodes().into_iter().filter(|node| *node != victim) {
                     if self.dice.chance(company) { side.push(node) } else { others.push(node) }
                 }
                 simulation.links.partition(&side, &others);
                 if self.dice.chance(50) {
-                    // Who leads believes it for longer than the others wait.
+                    // With a slow clock, a leader considers itself the leader for longer than the others wait.
                     simulation.set_speed(victim, 25);
                 }
             }
@@ -163,10 +163,10 @@ impl Nemesis {
     fn change_clock(&mut self, simulation: &mut Simulation) {
         let victim = self.victim(simulation);
         match self.dice.below(5) {
-            // Ticks may come late, but hardly ever too soon: leases are counted on it.
+            // Ticks may come late but hardly ever early, because leases depend on that.
             0 | 1 => simulation.set_speed(victim, 25 + self.dice.below(80) as u32),
             2 | 3 => simulation.hold_up(victim, Duration::from_millis(self.dice.below(4000))),
-            // Checkpoints, and snapshots that arrive, take longer than anybody waits for a leader.
+            // Checkpoints and received snapshots may take longer than an election timeout.
             _ => simulation.job_time = Duration::from_millis(self.dice.below(4000)),
         }
     }

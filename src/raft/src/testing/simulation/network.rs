@@ -1,4 +1,4 @@
-//! What the simulated network does to frames: it loses, doubles and delays them, and cuts nodes off.
+//! The simulated network, which loses, duplicates and delays frames and partitions nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,23 +15,23 @@ use crate::wire::Wire;
 /// The state of all links.
 #[derive(Clone, Debug, Default)]
 pub struct Links {
-    /// Of 100 frames, how many are lost.
+    /// The percentage of frames that are lost.
     pub loss_percent: u64,
-    /// Of 100 frames, how many arrive twice.
+    /// The percentage of frames that arrive twice.
     pub double_percent: u64,
-    /// Frames take up to so much longer than usual, and overtake each other.
+    /// The maximum additional delay of a frame. Delays reorder frames.
     pub delay_max: Duration,
     /// Directed pairs between which nothing passes.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// Bytes a second that reach a node, where that is not many.
+    /// The incoming bandwidth of nodes with slow links, in bytes per second.
     slow: BTreeMap<NodeId, u64>,
 }
 
-/// Frames from this size on take time on a slow link, one after the other. Others overtake them.
+/// Frames of at least this size are transferred one after another on a slow link. Smaller frames overtake them.
 const BULK_BYTES: usize = 1 << 10;
 
 impl Links {
-    /// Nothing passes from one node to the other any more.
+    /// Cuts the link from one node to the other, in that direction only.
     pub fn cut(&mut self, from: NodeId, to: NodeId) {
         self.cut.insert((from, to));
     }
@@ -43,7 +43,7 @@ impl Links {
         }
     }
 
-    /// From now on so many bytes a second reach a node.
+    /// Limits the bandwidth of the links to a node.
     pub fn slow_down(&mut self, to: NodeId, bytes_per_second: u64) {
         self.slow.insert(to, bytes_per_second);
     }
@@ -54,7 +54,7 @@ impl Links {
         rate.map_or(Duration::ZERO, |rate| Duration::from_micros(frame.len() as u64 * 1_000_000 / rate))
     }
 
-    /// Mends all cuts, and lets frames pass in good order.
+    /// Removes all faults of the network.
     pub fn heal(&mut self) {
         *self = Links::default();
     }
@@ -70,13 +70,13 @@ impl Links {
     }
 }
 
-/// What nodes have sent.
+/// The frames that nodes have sent.
 #[derive(Clone, Default)]
 pub(super) struct Outgoing(Arc<Mutex<Sent>>);
 
 #[derive(Default)]
 struct Sent {
-    /// What nobody has taken yet.
+    /// The frames that have not been dispatched yet.
     frames: Vec<(NodeId, NodeId, Bytes)>,
     /// Until when slow links are busy, by sender and receiver.
     busy_until: BTreeMap<(NodeId, NodeId), Duration>,
@@ -89,7 +89,7 @@ impl Outgoing {
         std::mem::take(&mut self.0.lock().frames)
     }
 
-    /// Occupies a link for a while; returns how long it takes from now until that is over.
+    /// Occupies a link for `time` after its earlier transfers. Returns the time from now until the link is free again.
     pub(super) fn occupy(&self, from: NodeId, to: NodeId, now: Duration, time: Duration) -> Duration {
         if time.is_zero() {
             return time;

@@ -1,4 +1,4 @@
-//! Runs one simulation with many seeds, on all processors, and says how to repeat the one that fails.
+//! Runs one simulation with many seeds on all CPUs, and prints how to repeat a seed that fails.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use quiver_base::yield_to_others;
 /// A long run has this many times the usual number of seeds.
 const LONG_FACTOR: u64 = 3;
 
-/// Runs `usual` seeds, or as many as `QUIVER_SEEDS` says (`500`, or `500..900`), or only that of `QUIVER_SEED`. Panics if one does.
+/// Runs `usual` seeds, the seeds in `QUIVER_SEEDS` (`500` or `500..900`), or only the seed `QUIVER_SEED`. Panics if a run panics.
 /// A long run (`QUIVER_LONG=1`) begins at `QUIVER_SEED` instead.
 pub fn run_seeds(usual: u64, run: impl Fn(u64) + Sync) {
     let number = |text: &str| text.parse::<u64>().unwrap();
@@ -34,7 +34,7 @@ pub fn run_seeds(usual: u64, run: impl Fn(u64) + Sync) {
     }
 }
 
-/// The lowest seed with which it panics.
+/// The lowest seed for which `run` panics.
 pub fn find_failure(seeds: std::ops::Range<u64>, run: impl Fn(u64) + Sync) -> Option<u64> {
     first_failure(seeds, run).map(|(seed, _)| seed)
 }
@@ -47,7 +47,7 @@ fn first_failure(seeds: std::ops::Range<u64>, run: impl Fn(u64) + Sync) -> Optio
     let work = || {
         // Other tests measure real time.
         yield_to_others();
-        // Seeds are given out in order, so that none below one that failed is left out.
+        // Seeds are handed out in order, so no seed below a failing one is skipped.
         while failed.lock().is_none() {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= seeds.end {

@@ -1,4 +1,4 @@
-//! Clients of a simulated group: they append to a list and read it, from whoever says that it leads.
+//! Clients of a simulated group. They append to a list and read it on any node that claims to be the leader.
 
 use super::history::{History, Outcome};
 use super::*;
@@ -15,7 +15,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Appends and reads while there is trouble, and then until one more of its entries is in.
+    /// Appends and reads while faults are injected, and then until one more of its appends has succeeded.
     pub(super) async fn work(mut self) {
         let mut count = 0;
         loop {
@@ -26,7 +26,7 @@ impl Client {
             };
             let began = self.clock.now();
             if self.dice.chance(40) && !is_over {
-                // Where nobody else votes there is nobody to ask.
+                // The only voter needs no quorum to read.
                 let reads_alone = node.is_leader(GROUP) && journal.with(|state| state.is_sole_voter);
                 if reads_alone
                     || node.holds_lease(GROUP)
@@ -52,7 +52,7 @@ impl Client {
         }
     }
 
-    /// Somebody who believes to lead.
+    /// Picks a random node that believes that it is the leader.
     fn choose(&mut self) -> Option<(RaftNode, Journal)> {
         let directory = self.directory.lock();
         let leaders: Vec<_> = directory.values().filter(|(node, _)| node.is_leader(GROUP)).collect();

@@ -1,14 +1,14 @@
-//! What clients of a list did and saw, and whether one list explains all of it: appends and reads are linearizable, nothing that
-//! was acknowledged is missing, nothing is there twice.
+//! Records the operations of the clients of a list, and checks that a single list explains them all: appends and reads are
+//! linearizable, no acknowledged append is missing, and none is duplicated.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What a client knows of its append.
+/// The outcome of an append, as far as its client knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Done,
-    /// Certainly not.
+    /// The append certainly did not happen.
     Refused,
     Unknown,
 }
@@ -46,7 +46,7 @@ impl History {
         let places: BTreeMap<&str, usize> =
             end.iter().enumerate().map(|(at, text)| (text.as_str(), at)).collect();
         assert_eq!(places.len(), end.len(), "something is there twice");
-        // Each operation takes effect at one length of the list: an append makes it `place + 1` long, a read finds it so long.
+        // Each operation takes effect at one length of the list: the length that an append produces or that a read finds.
         let mut effects = Vec::new();
         for Append { began, ended, text, outcome } in &self.appends {
             match (outcome, places.get(text.as_str())) {
@@ -61,7 +61,7 @@ impl History {
             assert!(end.starts_with(seen), "a read saw what never was: {seen:?}");
             effects.push((*began, *ended, seen.len()));
         }
-        // What began after something had ended is not before it.
+        // An operation that began after another had ended must not take effect before it.
         effects.sort_by_key(|(began, ..)| *began);
         let mut by_end: Vec<_> = effects.iter().map(|(_, ended, length)| (*ended, *length)).collect();
         by_end.sort_unstable();

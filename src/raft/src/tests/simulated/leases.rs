@@ -1,12 +1,12 @@
-//! What could let a leader's lease outlive its lead, done on purpose: random runs seldom come to it.
+//! Constructs the situations in which a lease could outlive the leadership, because random runs seldom reach them.
 
 use super::*;
 use crate::testing::Residue;
 
-/// How many seeds each situation is tried with. What is planted shows with every few.
+/// The number of seeds for each situation. An injected bug shows up once in every few seeds.
 const SEEDS: u64 = 40;
 
-/// Lets a leader be cut off in a certain way; panics if it has a lease when another one leads.
+/// Cuts off a leader with `cut_off`, and panics if it still holds a lease when another node has become the leader.
 fn leave(seed: u64, bug: Option<Bug>, cut_off: impl AsyncFn(&mut Cluster, &mut Dice, [NodeId; 3])) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(async {
@@ -14,7 +14,7 @@ fn leave(seed: u64, bug: Option<Bug>, cut_off: impl AsyncFn(&mut Cluster, &mut D
         let mut dice = Dice::new(seed);
         cluster.until("somebody leads", |it| it.leader().is_some()).await;
         let leader = cluster.leader().unwrap();
-        // The first reader gets the lease, the others keep it.
+        // The first read obtains the lease, and later checks keep it renewed.
         let node = cluster.directory.lock()[&leader].0.clone();
         let reader = tokio::spawn(async move { node.read_index(GROUP).await });
         cluster.until("it has a lease", |it| it.directory.lock()[&leader].0.holds_lease(GROUP)).await;
@@ -41,7 +41,7 @@ impl Cluster {
     }
 }
 
-/// One node hears nothing from the leader and stands, again and again; the other one starts anew and has forgotten whom it heard from.
+/// One node stops hearing from the leader and campaigns repeatedly. The other follower restarts and so forgets its leader.
 async fn restart_a_voter(cluster: &mut Cluster, dice: &mut Dice, [leader, voter, candidate]: [NodeId; 3]) {
     cluster.simulation.links.partition(&[leader], &[candidate]);
     cluster.watch(Duration::from_millis(1500 + dice.below(1500))).await;
@@ -50,7 +50,7 @@ async fn restart_a_voter(cluster: &mut Cluster, dice: &mut Dice, [leader, voter,
     cluster.start(voter);
 }
 
-/// Another one is told to lead, and is elected, but the old leader hears nothing of it.
+/// The leader transfers the leadership, but never hears that the other node has been elected.
 async fn hand_over(cluster: &mut Cluster, _: &mut Dice, [leader, heir, voter]: [NodeId; 3]) {
     let node = cluster.directory.lock()[&leader].0.clone();
     [heir, voter].iter().for_each(|other| cluster.simulation.links.cut(*other, leader));

@@ -1,4 +1,4 @@
-//! Random runs of a simulated cluster against a checker. `QUIVER_SEEDS=5000` runs more of them, `QUIVER_SEED=7` one again.
+//! Checks random runs of a simulated cluster. `QUIVER_SEEDS=5000` runs more seeds, and `QUIVER_SEED=7` repeats one.
 
 mod clients;
 mod history;
@@ -17,25 +17,25 @@ use super::*;
 use crate::Status;
 use crate::testing::{Bug, Dice, Nemesis, SimulatedClock, Simulation, find_failure, run_seeds};
 
-/// How long the cluster is hurt.
+/// How long faults are injected.
 const TROUBLE: Duration = Duration::from_secs(12);
-/// How long it may take afterwards until all is well.
+/// How long the cluster may take to recover afterwards.
 const RECOVERY: Duration = Duration::from_secs(60);
 const CLIENTS: u64 = 4;
 
-/// Nodes as clients find them.
+/// The nodes that clients can reach.
 type Directory = Arc<Mutex<BTreeMap<NodeId, (RaftNode, Journal)>>>;
 
-/// What a node makes itself if it has nothing of the group.
+/// The role that a node takes at startup if it has no stored replica of the group.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Seat {
     /// One of the first voters.
     Founder,
     /// A replica that is filled by the leader.
     Replica(ReplicaId),
-    /// No part of the group.
+    /// The node is not a member of the group.
     None,
-    /// Nor has it any, but the group still counts on the replica that it had.
+    /// The node has lost its replica, which is still a member of the group.
     Lost(ReplicaId),
 }
 
@@ -51,7 +51,7 @@ impl Seat {
 
 type Seats = Arc<Mutex<BTreeMap<NodeId, Seat>>>;
 
-/// What is special about a run.
+/// The parameters of a run.
 #[derive(Clone, Copy)]
 struct Plan {
     voters: u64,
@@ -63,7 +63,7 @@ struct Plan {
     bug: Option<Bug>,
 }
 
-/// One run; returns its trace.
+/// Runs one simulation and returns its trace.
 fn run(seed: u64, plan: Plan) -> u64 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(async {
@@ -96,14 +96,14 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a node, unless its power goes while it starts.
+    /// Starts a node, and panics if that fails.
     fn start(&mut self, id: NodeId) {
         let plan = self.plan;
         // Small enough that followers need snapshots.
         let change = |config: &mut RaftConfig| {
             (config.log_bytes_max, config.log_file_bytes, config.keep_bytes) = (2 << 10, 4 << 10, 1 << 10);
             if plan.is_operated {
-                // Followers are behind by more than may be on its way to them again and again.
+                // Followers then often lag by more than may be in flight to them.
                 config.max_inflight_bytes = 100;
             }
             config.bug = plan.bug;
@@ -176,7 +176,7 @@ impl Cluster {
         self.simulation.trace()
     }
 
-    /// Nodes whose disk is an older copy come back with an empty one. The operator sees to the rest.
+    /// Restarts nodes whose disk is an older copy with an empty disk. The operator then replaces their replicas.
     fn renew_outdated(&mut self) {
         for node in self.simulation.outdated() {
             self.simulation.begin_anew(node);
@@ -186,20 +186,20 @@ impl Cluster {
         }
     }
 
-    /// Panics if somebody has a lease although another one was elected after it.
+    /// Panics if a node holds a lease although a later leader has been elected.
     fn check_leases(&self) {
         let directory = self.directory.lock();
         let leaders: Vec<_> =
             directory.values().filter_map(|(node, _)| Some((node.leader_term(GROUP)?, node))).collect();
         let last = leaders.iter().map(|(term, _)| *term).max();
         for (term, node) in leaders {
-            // Asked for, it goes on.
+            // Checking the lease also keeps it renewed.
             let holds = node.holds_lease(GROUP);
             assert!(!holds || Some(term) == last, "node {} is not the last leader", node.node());
         }
     }
 
-    /// Lets time pass until something holds, now that all faults have ended.
+    /// Runs the simulation until a condition holds. Called when no faults are being injected.
     async fn until(&mut self, what: &str, holds: impl Fn(&Cluster) -> bool) {
         while !holds(self) {
             self.simulation.next().await;
@@ -249,7 +249,7 @@ fn older_copies_of_disks_lose_nothing() {
     });
 }
 
-/// Whether so many seeds are enough to find a planted bug. One in ten or more does; the rarest takes one in forty.
+/// Whether 300 seeds are enough to find an injected bug. Typically one seed in ten does; the rarest bug needs one in forty.
 fn is_found(bug: Bug) -> bool {
     let plan = Plan { learners: 2, bug: Some(bug), ..SOUND };
     find_failure(0..300, |seed| _ = run(seed, plan)).is_some()

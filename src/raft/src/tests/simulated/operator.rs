@@ -1,14 +1,14 @@
-//! Who runs the cluster: takes checkpoints, moves the leadership, and replaces replicas by new ones on the same node.
+//! The operator of a simulated cluster. It takes checkpoints, transfers the leadership, and replaces replicas on the same node.
 
 use quiver_base::SqlState;
 
 use super::*;
 
-/// Between two acts, at most.
+/// The maximum pause between two actions.
 const PAUSE_MS: u64 = 1500;
-/// How long after all trouble a disk may turn out to be an older copy.
+/// How long after the last fault a disk may still turn out to be an older copy.
 const SETTLED: Duration = Duration::from_secs(5);
-/// How long it waits for an answer before it looks again.
+/// How long the operator waits for a reply before it checks again.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 pub(super) struct Operator {
@@ -16,17 +16,17 @@ pub(super) struct Operator {
     pub(super) clock: SimulatedClock,
     pub(super) directory: Directory,
     pub(super) seats: Seats,
-    /// Ids of replicas are never used again.
+    /// The next unused replica id. Ids are never reused.
     pub(super) next_replica: u64,
 }
 
 impl Operator {
-    /// Adds the learners of the plan; then does what comes to mind until the trouble is over, and ends what it has begun.
+    /// Adds the plan's learners, then takes random actions until the faults end. It completes every action that it has begun.
     pub(super) async fn work(mut self, plan: Plan) {
         for id in plan.voters + 1..=plan.voters + plan.learners {
             self.add(peer(id)).await;
             if plan.voters == 1 {
-                // A node that was alone becomes one of several.
+                // A single node grows into a cluster of several voters.
                 self.promote(ReplicaId(id)).await;
             }
         }
@@ -70,7 +70,7 @@ impl Operator {
         }
     }
 
-    /// Asks leaders for a change of the members until it has happened.
+    /// Requests a membership change from the current leader until the change has happened.
     async fn change<F: Future<Output = Result<()>>>(
         &mut self,
         is_done: impl Fn(&Status) -> bool,
@@ -93,7 +93,7 @@ impl Operator {
         self.change(is_member, |leader| async move { leader.add_learner(GROUP, peer).await }).await;
     }
 
-    /// As if the node had lost its disk.
+    /// Replaces the node's replica with a new one, as if the node had lost its disk.
     async fn replace(&mut self, node: NodeId) {
         let old = self.seats.lock()[&node].replica(node);
         let new = Peer { replica: ReplicaId(self.next_replica), node };
@@ -103,7 +103,7 @@ impl Operator {
             if leader.node() != node {
                 return leader.remove(GROUP, old).await;
             }
-            // Who leads cannot be removed.
+            // The leader cannot be removed.
             let voters = leader.status(GROUP).map(|status| status.voters).unwrap_or_default();
             match voters.into_iter().find(|voter| *voter != old) {
                 Some(other) => leader.transfer_leader(GROUP, other).await,
@@ -122,7 +122,7 @@ impl Operator {
             let (raft, journal) = (self.directory.lock()[&node].0.clone(), Journal::default());
             match raft.join_group(GROUP, new.replica, Box::new(journal.clone())) {
                 Ok(()) => drop(self.directory.lock().insert(node, (raft, journal))),
-                // Its disk has failed, and the log in memory is ahead of it: the node is about to notice.
+                // The node's disk has failed, and its log in memory is ahead of the disk. The node is about to notice.
                 Err(e) if e.state() == SqlState::DUPLICATE_OBJECT => {}
                 Err(e) => assert_eq!(e.state(), SqlState::IO_ERROR, "{node} cannot join: {e}"),
             }

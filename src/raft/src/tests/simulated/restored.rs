@@ -1,4 +1,4 @@
-//! A voter whose disk is replaced by an older copy, while the only others that run have heard nothing since the copy was taken.
+//! Tests of a voter whose disk is replaced by an older copy, while the other running nodes have missed the later writes.
 
 use super::*;
 use crate::testing::Residue;
@@ -6,7 +6,8 @@ use quiver_base::SqlState;
 
 const SEEDS: u64 = 20;
 
-/// Takes a copy, lets two of three nodes go on, puts the copy back and starts it with the third. Panics if what was acknowledged is gone then.
+/// Copies a disk, lets two of three nodes continue, restores the copy and starts it together with the third node. Panics if an
+/// acknowledged entry is lost.
 fn restore(seed: u64, trusts_copies: bool, hears_of_it: bool) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(async {
@@ -47,8 +48,8 @@ fn restore(seed: u64, trusts_copies: bool, hears_of_it: bool) {
     });
 }
 
-/// Lets two nodes go on without the third, cuts the power of all, and starts copies of their disks. The second node's copy is older if
-/// `is_older`, and the first node, which alone has everything then, is the last to stand for leader.
+/// Lets two nodes continue without the third, cuts the power of all, and starts copies of their disks. If `is_older`, the second
+/// node's copy is an older one. The first node, which is then the only one with all entries, is the last to campaign.
 fn move_all(seed: u64, trusts_copies: bool, is_older: bool) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(async {
@@ -108,7 +109,7 @@ fn the_leader_exposes_a_follower_that_was_rolled_back_to_a_snapshot() {
 }
 
 impl Cluster {
-    /// Appends an entry to whoever leads, until that is done.
+    /// Proposes an entry to the current leader, retrying until it succeeds.
     async fn append(&mut self, text: &str) {
         let (directory, clock, data) = (self.directory.clone(), self.simulation.clock(), bytes(text));
         let appended = tokio::spawn(async move {
