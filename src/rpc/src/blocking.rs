@@ -1,5 +1,5 @@
-//! A connection that one thread reads and writes with blocking calls. That thread wakes as soon as a request arrives, while a task has
-//! to be woken by the runtime, hand its work to a thread, and be woken again for the answer.
+//! A connection that one thread reads and writes with blocking calls. That thread wakes as soon as a request arrives, whereas a
+//! task has to be woken by the runtime, hand its work to a thread, and be woken again for the response.
 
 use crate::Stream;
 use rustls::Connection;
@@ -26,7 +26,8 @@ pub struct BlockingStream {
 pub struct SocketWatch(Arc<TcpStream>);
 
 impl Stream {
-    /// Takes the connection from the runtime. A read fails with `WouldBlock` if nothing arrives for `patience`, and can be repeated.
+    /// Detaches the connection from the runtime. A read fails with `WouldBlock` if nothing arrives for `patience`, and can be
+    /// retried.
     pub fn into_blocking(self, patience: Duration) -> io::Result<(BlockingStream, SocketWatch)> {
         let (socket, tls) = match self {
             Stream::Plain(socket) => (socket, None),

@@ -1,4 +1,4 @@
-//! A node's end of all its connections with others: listens, calls, and says who it is.
+//! A node's RPC endpoint: it accepts connections from other nodes, opens connections to them, and identifies the node.
 
 use crate::hello::{Hello, answer, clock_now, greet, hear};
 use crate::log_throttle::LogThrottle;
@@ -18,48 +18,48 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// How long a connection may take to come about.
+/// The timeout for establishing a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
-/// How long the other side may take for its certificate and its first words.
+/// The timeout for the handshake. For an incoming connection, it includes the TLS handshake.
 const HELLO_MAX: Duration = Duration::from_secs(5);
-/// Silence after which a connection is asked whether its other end is still there.
+/// The idle time before a TCP keepalive probe is sent, and the interval between probes.
 const KEEPALIVE: Duration = Duration::from_secs(3);
-/// A connection has ended when nothing of what was sent has arrived for so long.
+/// A connection fails when sent data has remained unacknowledged for this long.
 const UNANSWERED_MAX: Duration = Duration::from_secs(6);
-/// How long a node waits until its own name leads to it,
+/// How long a starting node waits for its host name to resolve to this machine.
 const NAME_MAX: Duration = Duration::from_secs(60);
-/// and how often it asks.
+/// The interval between attempts to resolve the node's own host name.
 const NAME_RETRY: Duration = Duration::from_millis(500);
-/// Connections from others at once: more than the sessions that any node takes.
+/// The maximum number of concurrent incoming connections. It exceeds the number of sessions that any node accepts.
 const CALLERS_MAX: usize = 16_384;
 
-/// Where a node listens for others.
+/// The settings of a node's RPC endpoint.
 #[derive(Clone, Debug)]
 pub struct RpcConfig {
-    /// `host:port`, as others are to call it.
+    /// The `host:port` at which other nodes reach this node.
     pub address: String,
-    /// What encrypts connections; needed beyond loopback.
+    /// The TLS files, which are required for any address other than loopback.
     pub tls: Option<TlsConfig>,
 }
 
-/// Who decides about callers and serves them.
+/// Decides which callers are admitted, and serves their connections.
 pub trait Host: Send + Sync + 'static {
-    /// Whether a caller may come in. 57P03: it may try again later.
+    /// Admits or rejects a caller. 57P03 tells the caller that it may try again later.
     fn admit(&self, hello: &Hello) -> Result<()>;
-    /// Serves a connection to its end.
+    /// Serves a connection until it ends.
     fn serve(self: Arc<Self>, hello: Hello, stream: Stream) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 }
 
-/// Who calls.
+/// How this node identifies itself in a handshake.
 #[derive(Clone, Copy)]
 struct Identity {
     node: NodeId,
-    /// 0 while it has none.
+    /// The cluster's id, or 0 while the node belongs to no cluster.
     cluster: u64,
     incarnation: Option<(u64, u64)>,
 }
 
-/// A node's end of all its connections with others.
+/// A node's end of all its connections with other nodes.
 pub struct Endpoint {
     address: String,
     identity: RwLock<Identity>,
@@ -74,7 +74,7 @@ impl std::fmt::Debug for Endpoint {
 }
 
 impl Endpoint {
-    /// Opens the port. Nodes must not trust whoever can reach them, so beyond loopback that is refused without certificates.
+    /// Opens the port. Nodes must not trust everyone who can reach them, so an address other than loopback requires certificates.
     pub async fn bind(config: &RpcConfig, node: NodeId) -> Result<(Arc<Endpoint>, TcpListener)> {
         let tls = config.tls.as_ref().map(Tls::renewed).transpose()?;
         let (host, _) = split(&config.address)?;
@@ -84,7 +84,7 @@ impl Endpoint {
                 Ok(listener) => break listener,
                 Err(error) => error,
             };
-            // The name of a machine that has just been made may be unknown yet, or still that of the former one.
+            // The name of a newly created machine may not resolve yet, or may still resolve to its predecessor.
             let may_change = host.parse::<IpAddr>().is_err() && error.state() == SqlState::CONNECTION_FAILURE;
             if !may_change || begun.elapsed() >= NAME_MAX {
                 return Err(error);
@@ -104,32 +104,32 @@ impl Endpoint {
         Ok((Arc::new(Endpoint { address, identity, tls, said: LogThrottle::default() }), listener))
     }
 
-    /// Where others call this node.
+    /// The address at which other nodes reach this node.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// The node belongs to this cluster from now on.
+    /// Sets the cluster that the node belongs to.
     pub fn set_cluster(&self, cluster: u64) {
         self.identity.write().cluster = cluster;
     }
 
-    /// Number and token of the node's start, which it tells with each call.
+    /// Sets the number and token of the node's incarnation, which it announces in each handshake.
     pub fn set_incarnation(&self, number: u64, token: u64) {
         self.identity.write().incarnation = Some((number, token));
     }
 
-    /// The node begins anew, under another id and without a cluster.
+    /// Resets the node's identity to a new id without a cluster.
     pub fn begin_anew(&self, node: NodeId) {
         *self.identity.write() = Identity { node, cluster: 0, incarnation: None };
     }
 
-    /// The node's cluster; 0 while it has none.
+    /// The id of the node's cluster, or 0 while it belongs to none.
     pub fn cluster(&self) -> u64 {
         self.identity.read().cluster
     }
 
-    /// Calls another node. 57P03 if it asks to be called later, F0000 if it never wants to be.
+    /// Connects to another node. Fails with 57P03 if that node asks for a retry later, and with F0000 if it refuses permanently.
     pub async fn call(&self, address: &str, purpose: u8, head: Vec<u8>) -> Result<Stream> {
         let Identity { node, cluster, incarnation } = *self.identity.read();
         let hello = Hello {
@@ -163,7 +163,8 @@ impl Endpoint {
         tune(&stream).map_err(failed)?;
         match &self.tls {
             None => {
-                // Any user can listen on the port of a node that is down, and would be sent the log. The node may yet come back.
+                // Any user can listen on the port of a node that is down, and would be sent the log. The error is
+                // retryable, because the node may still come back.
                 let user = socket_owner::of_callee(&stream).await?;
                 socket_owner::require_own_user(user).map_err(|error| unreachable(address, &error))?;
                 Ok(Stream::Plain(stream))
@@ -172,7 +173,7 @@ impl Endpoint {
         }
     }
 
-    /// Takes calls until the future is dropped.
+    /// Accepts connections until the future is dropped.
     pub async fn listen(self: Arc<Self>, listener: TcpListener, host: Arc<dyn Host>) {
         let places = Arc::new(Semaphore::new(CALLERS_MAX));
         loop {
@@ -190,7 +191,7 @@ impl Endpoint {
                     tokio::spawn(async move {
                         let _place = place;
                         match endpoint.take_call(stream, host).await {
-                            // It will call again.
+                            // The caller will retry.
                             Err(error) if error.state() == SqlState::CANNOT_CONNECT_NOW => {
                                 tracing::debug!(%peer, %error, "a call of another node was put off");
                             }
@@ -255,7 +256,7 @@ fn unreachable(whom: &str, cause: &dyn std::fmt::Display) -> Error {
     Error::new(SqlState::CONNECTION_FAILURE, format!("could not reach {whom}: {cause}"))
 }
 
-/// Host and port; a host in brackets is an IPv6 address.
+/// Splits an address into host and port. A host in brackets is an IPv6 address.
 fn split(address: &str) -> Result<(&str, u16)> {
     let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let (host, port) = parts.filter(|(host, _)| !host.is_empty()).ok_or_else(|| {
@@ -266,7 +267,7 @@ fn split(address: &str) -> Result<(&str, u16)> {
     Ok((host, port))
 }
 
-/// Opens the port of an address that other nodes can call.
+/// Listens on an address, which must be one that other nodes can connect to.
 async fn open(address: &str, has_certificates: bool) -> Result<TcpListener> {
     let resolved = resolve(address).await?;
     if resolved.ip().is_unspecified() {
@@ -293,7 +294,7 @@ async fn resolve(address: &str) -> Result<SocketAddr> {
     let (host, port) = split(address)?;
     let found = tokio::net::lookup_host((host, port)).await.map_err(|cause| unreachable(address, &cause))?;
     let mut found: Vec<SocketAddr> = found.collect();
-    // One family on all nodes, whatever the order of answers.
+    // Prefer IPv4, so that all nodes choose the same address family whatever the resolver's order.
     found.sort_by_key(SocketAddr::is_ipv6);
     found
         .first()
@@ -306,7 +307,7 @@ fn is_local(address: &SocketAddr) -> bool {
 }
 
 impl Stream {
-    /// Waits for the other side however long it reads nothing, as a client may. One that has vanished is still noticed.
+    /// Lets the peer stop reading for any length of time, as a client may. Keepalives still detect a peer that has vanished.
     pub fn wait_for_reader(&self) {
         let stream = match self {
             Stream::Plain(stream) => stream,
@@ -318,7 +319,7 @@ impl Stream {
     }
 }
 
-/// Small messages leave at once, and an end that has vanished is noticed within seconds.
+/// Sets the socket options that send small messages immediately and detect a vanished peer within seconds.
 fn tune(stream: &TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
@@ -326,7 +327,7 @@ fn tune(stream: &TcpStream) -> std::io::Result<()> {
     set_unanswered_max(stream, UNANSWERED_MAX)
 }
 
-/// After so long a connection has ended of which nothing arrives, or nothing is taken; the system's own limit for zero.
+/// Sets how long sent data may remain unacknowledged or unread before the connection fails. Zero selects the system's default.
 fn set_unanswered_max(stream: &TcpStream, limit: Duration) -> std::io::Result<()> {
     let limit = limit.as_millis() as libc::c_uint;
     // SAFETY: the descriptor is open, and the option's value is read from a number that outlives the call.

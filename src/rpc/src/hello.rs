@@ -1,7 +1,8 @@
-//! The first words of a connection: who calls, what for, and whether that is welcome.
+//! The handshake that opens a connection: the caller states its identity and purpose, and the other node accepts or rejects it.
 //!
-//! Caller: magic `QVRP`, protocol u8, length u32, then [`Hello`] as MessagePack with names, which later versions may add fields to.
-//! Answer: magic, protocol u8, status u8 (0 welcome, 1 not now, 2 never, 3 removed, 4 outdated, 5 in use, 6 no room), length u32, then the reason as text. Little endian.
+//! The request is the magic `QVRP`, protocol u8, length u32, then [`Hello`] as MessagePack with field names, so that later
+//! versions can add fields. The response is the magic, protocol u8, status u8 (0 accepted, 1 retry later, 2 refused, 3 removed,
+//! 4 outdated, 5 in use, 6 disk full), length u32, then the reason as text. Numbers are little endian.
 
 use quiver_base::{Error, NodeId, Result, SqlState, bounded_field};
 use serde::{Deserialize, Serialize};
@@ -9,55 +10,55 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const MAGIC: &[u8; 4] = b"QVRP";
-/// What both sides must speak.
+/// The protocol version, which must be the same on both sides.
 const PROTOCOL: u8 = 1;
 const BYTES_MAX: usize = 64 << 10;
 const NEVER: u8 = 2;
-/// What the states of errors mean to a caller. All others are `NEVER`.
+/// Maps the status codes of rejections to SQLSTATEs. An error with any other SQLSTATE is sent as `NEVER`.
 const REFUSALS: [(u8, SqlState); 6] = [
-    // Not now.
+    // The caller should retry later.
     (1, SqlState::CANNOT_CONNECT_NOW),
     (NEVER, SqlState::CONFIG_FILE_ERROR),
     // The caller was removed.
     (3, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE),
-    // The caller's folder is an older copy.
+    // The caller's data directory is an older copy.
     (4, SqlState::SNAPSHOT_TOO_OLD),
-    // Another process is the same node.
+    // Another process is running as the same node.
     (5, SqlState::OBJECT_IN_USE),
-    // Who is called cannot write the caller down.
+    // The receiving node has no disk space to record the caller.
     (6, SqlState::DISK_FULL),
 ];
 
-/// Who calls, and what for.
+/// The handshake request: the caller's identity and the connection's purpose.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The caller's cluster; 0 while it has none.
+    /// The id of the caller's cluster, or 0 while it belongs to none.
     pub cluster: u64,
-    /// The caller.
+    /// The caller's node id.
     pub node: NodeId,
-    /// Where the caller can be called itself.
+    /// The address at which the caller accepts connections.
     pub address: String,
     /// The caller's release.
     pub release: String,
-    /// What the connection is for: a number that the hosts agree on.
+    /// The connection's purpose, as a number that the hosts agree on.
     pub purpose: u8,
-    /// What that purpose needs to begin with.
+    /// Initial data, whose meaning depends on the purpose.
     pub head: Vec<u8>,
-    /// Number and token of the caller's start; earlier releases say none.
+    /// The number and token of the caller's incarnation. Earlier releases do not send it.
     #[serde(default)]
     pub incarnation: Option<(u64, u64)>,
-    /// The caller's time, in milliseconds since 1970; earlier releases say none.
+    /// The caller's time, in milliseconds since 1970. Earlier releases do not send it.
     #[serde(default)]
     pub clock: Option<i64>,
 }
 
-/// This machine's time, as a hello says it.
+/// This machine's time, in the unit of `Hello::clock`.
 pub(crate) fn clock_now() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or_else(|before| -(before.duration().as_millis() as i64), |since| since.as_millis() as i64)
 }
 
-/// Says hello and waits to be let in.
+/// Sends the handshake request and waits for it to be accepted.
 pub(crate) async fn greet<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S, hello: &Hello) -> Result<()> {
     let body =
         rmp_serde::to_vec_named(hello).map_err(|cause| Error::internal(format!("a hello: {cause}")))?;
@@ -80,7 +81,7 @@ pub(crate) async fn greet<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S, hel
     Err(Error::new(state.unwrap_or(SqlState::CONFIG_FILE_ERROR), reason))
 }
 
-/// Hears who calls.
+/// Reads the caller's handshake request.
 pub(crate) async fn hear<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S) -> Result<Hello> {
     if let Err(error) = check_head(stream).await {
         answer(stream, &Err(error.clone())).await?;
@@ -90,7 +91,7 @@ pub(crate) async fn hear<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S) -> R
     rmp_serde::from_slice(&body).map_err(|cause| strange(format!("invalid RPC handshake message: {cause}")))
 }
 
-/// Lets the caller in, or says why not.
+/// Sends the handshake response, which accepts the caller or gives the reason for rejecting it.
 pub(crate) async fn answer<S: AsyncWrite + Unpin>(stream: &mut S, verdict: &Result<()>) -> Result<()> {
     let (status, reason) = match verdict {
         Ok(()) => (0, "".into()),

@@ -1,10 +1,11 @@
-//! Connections between the nodes of a cluster: one port for everything that they send each other.
+//! Connections between the nodes of a cluster. Each node has one port for all of this traffic.
 //!
-//! A caller says hello: which cluster, which node, and what for. It is let in, or told why not; from then on the connection is a stream of
-//! bytes for that one purpose. Both sides prove by a certificate that they are nodes (`tls`). Without certificates they must be on loopback
-//! and run as the same user (`socket_owner`). A connection whose other end has vanished without a word fails within seconds.
+//! A connection starts with a handshake in which the caller states its cluster, its node id and the connection's purpose. The
+//! other node accepts it or gives a reason for rejecting it. From then on, the connection is a byte stream for that one purpose.
+//! Both sides prove with a certificate that they are nodes (`tls`). Without certificates, they must use loopback addresses and
+//! run as the same user (`socket_owner`). A connection whose peer has vanished silently fails within seconds.
 //!
-//! Knows no Raft, no SQL and no storage: who may come in and what becomes of a stream is its [`Host`]'s business.
+//! This crate is independent of Raft, SQL and storage. The [`Host`] decides which callers to admit and serves their streams.
 
 mod blocking;
 mod endpoint;

@@ -1,19 +1,19 @@
-//! Says the same thing once a minute: whoever cannot be reached is called many times a second.
+//! Limits a repeated log message to once a minute, because an unreachable node is retried many times a second.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_secs(60);
-/// More different things are not remembered.
+/// The maximum number of distinct messages that are remembered.
 const KNOWN_MAX: usize = 256;
 
-/// What was said lately.
+/// Remembers which messages were logged recently.
 #[derive(Debug, Default)]
 pub struct LogThrottle(Mutex<HashMap<String, Instant>>);
 
 impl LogThrottle {
-    /// Whether this is to be said: it has not been for a while.
+    /// Whether the message should be logged now, because it has not been logged in the last minute.
     pub fn is_due(&self, what: &str) -> bool {
         let mut known = self.0.lock();
         if known.get(what).is_some_and(|at| at.elapsed() < PAUSE) {

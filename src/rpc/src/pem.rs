@@ -1,11 +1,11 @@
-//! Certificates and private keys from files. A key that others may read is refused, as PostgreSQL does.
+//! Loads certificates and private keys from PEM files. As in PostgreSQL, a key that other users can read is refused.
 
 use quiver_base::{Error, Result, SqlState};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::Path;
 
-/// A certificate and those that lead to its authority; F0000 if the file has none.
+/// Loads a certificate chain. Fails with F0000 if the file contains no certificate.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let what = || format!("could not load certificate file \"{}\"", path.display());
     let chain: std::result::Result<Vec<_>, pem::Error> =
@@ -17,7 +17,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     }
 }
 
-/// A private key; F0000 if it is not for this user alone.
+/// Loads a private key. Fails with F0000 if other users have access to the file.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
     let what = || format!("could not load private key file \"{}\"", path.display());
     let metadata = std::fs::metadata(path).map_err(|cause| refused(&what(), &cause))?;
@@ -39,7 +39,7 @@ pub fn version_1_public_key(certificate: &[u8]) -> Option<&[u8]> {
     Some(&rest[..rest.len() - after_key.len()])
 }
 
-/// Tag, content and what follows of the first item of a DER encoding.
+/// Splits off the first item of a DER encoding. Returns its tag, its content and the bytes after it.
 pub fn der_item(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&tag, rest) = bytes.split_first()?;
     let (&first, rest) = rest.split_first()?;
@@ -56,12 +56,13 @@ pub fn der_item(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     Some((tag, content, after))
 }
 
-/// F0000 for files that TLS cannot be set up with.
+/// Builds the F0000 error for files that TLS cannot be set up with.
 pub fn refused(what: &str, cause: &dyn std::fmt::Display) -> Error {
     Error::new(SqlState::CONFIG_FILE_ERROR, format!("{what}: {cause}"))
 }
 
-/// As in PostgreSQL: a key of this user is for this user only, a key of root may be readable for a group.
+/// Checks a key file's permissions as PostgreSQL does: only the owner may have access, except that a key owned by root may be
+/// readable by its group.
 #[cfg(unix)]
 fn refuse_readable_by_others(path: &Path, metadata: &std::fs::Metadata) -> Result<()> {
     use std::os::unix::fs::MetadataExt;

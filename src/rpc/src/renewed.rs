@@ -1,4 +1,4 @@
-//! What is made of files, and made anew once they have changed: certificates are renewed while servers run.
+//! A value that is loaded from files and reloaded when they change, so that certificates can be renewed while a server runs.
 
 use parking_lot::Mutex;
 use quiver_base::Result;
@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Between two looks at the files.
+/// The minimum interval between two checks of the files.
 const LOOK: Duration = Duration::from_secs(1);
-/// How often to look at them where nobody asks, so that the log says in time what is wrong with new ones.
+/// How often an idle server should check the files, so that problems with new files are logged promptly.
 pub const WATCH: Duration = Duration::from_secs(5);
-/// A file that is newer may still be written to, or another one that belongs to it.
+/// The minimum age of a change before it is loaded. A newer file, or another file that belongs with it, may still be incomplete.
 const SETTLED: Duration = Duration::from_millis(500);
 
-/// Something made of files.
+/// A value that is loaded from files and reloaded when they change.
 pub struct Renewed<T> {
     files: Vec<PathBuf>,
     make: Box<dyn Fn() -> Result<T> + Send + Sync>,
@@ -27,8 +27,8 @@ struct State<T> {
     looked: Instant,
 }
 
-/// What differs when a file has been written, replaced or opened up: its device, number, length, and when that changed last. Zeros if it is
-/// not there.
+/// A fingerprint that changes when a file is written, replaced or given other permissions: its device, inode, size and ctime.
+/// All zeros if the file is missing.
 type Mark = (u64, u64, u64, i64, i64);
 
 impl<T> std::fmt::Debug for Renewed<T> {
@@ -38,18 +38,19 @@ impl<T> std::fmt::Debug for Renewed<T> {
 }
 
 impl<T> Renewed<T> {
-    /// Makes it for the first time.
+    /// Loads the value for the first time.
     pub fn new(
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T> + Send + Sync + 'static,
     ) -> Result<Renewed<T>> {
-        // Looked at first: what changes meanwhile is read again.
+        // Take the fingerprints first, so that a change during loading causes a reload.
         let marks = marks(&files);
         let state = State { value: Arc::new(make()?), marks, looked: Instant::now() };
         Ok(Renewed { files, make: Box::new(make), state: Mutex::new(state) })
     }
 
-    /// The last that could be made. Files that nothing can be made of are named in the log once, and the former ones go on to count.
+    /// Returns the last value that loaded successfully. If changed files fail to load, the error is logged once and the previous
+    /// value stays in use.
     pub fn get(&self) -> Arc<T> {
         let mut state = self.state.lock();
         if state.looked.elapsed() >= LOOK {
@@ -87,7 +88,7 @@ fn marks(files: &[PathBuf]) -> Vec<Mark> {
 fn is_settled((_, _, _, seconds, nanoseconds): &Mark) -> bool {
     let changed = Duration::new(seconds.unsigned_abs(), u32::try_from(*nanoseconds).unwrap_or(0));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    // One from the future has come with another clock.
+    // A time in the future comes from a different clock, so waiting for it is pointless.
     changed > now || now - changed >= SETTLED
 }
 

@@ -9,9 +9,9 @@ use tokio_rustls::TlsStream;
 /// A connection between two nodes.
 #[derive(Debug)]
 pub enum Stream {
-    /// Within a machine.
+    /// An unencrypted connection within one machine.
     Plain(TcpStream),
-    /// With a certificate on both sides.
+    /// A TLS connection with a certificate on both sides.
     Tls(Box<TlsStream<TcpStream>>),
 }
 

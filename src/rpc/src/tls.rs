@@ -1,4 +1,4 @@
-//! Mutual TLS: both sides show a certificate that the cluster's authority has signed, and both prove their names.
+//! Mutual TLS between nodes. Each side presents a certificate signed by the cluster's authority and valid for its host name.
 
 use crate::pem::{certificates, private_key, refused, version_1_public_key};
 use crate::renewed::Renewed;
@@ -13,10 +13,10 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-/// Where a node's certificate, its key and the cluster's authority are.
+/// The paths of a node's certificate, its private key and the cluster's certificate authority.
 #[derive(Clone, Debug)]
 pub struct TlsConfig {
-    /// The node's certificate, as PEM: good for servers and for clients.
+    /// The node's certificate, as PEM. It must be valid for both server and client authentication.
     pub cert: PathBuf,
     /// The certificate's private key, as PEM.
     pub key: PathBuf,
@@ -24,7 +24,7 @@ pub struct TlsConfig {
     pub ca: PathBuf,
 }
 
-/// What encrypts connections between nodes.
+/// The TLS configuration for connections between nodes.
 pub(crate) struct Tls {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
@@ -32,7 +32,7 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Of the files as they are, and again whenever they change: nodes whose certificates have run out refuse each other.
+    /// Loads the files and reloads them whenever they change, because nodes with expired certificates reject each other.
     pub(crate) fn renewed(files: &TlsConfig) -> Result<Renewed<Tls>> {
         let files = files.clone();
         let all = vec![files.cert.clone(), files.key.clone(), files.ca.clone()];
@@ -84,8 +84,8 @@ impl Tls {
 
     /// Fails with F0000 unless a caller's certificate is that of a node at `host`.
     ///
-    /// The handshake accepts every client certificate of the authority. A node is also called by others, so its certificate must be valid for a
-    /// server of that name as well.
+    /// The handshake accepts every client certificate of the authority. A node also accepts connections, so its certificate must
+    /// be valid for a server of that name as well.
     pub(crate) fn require_node(&self, stream: &TlsStream<TcpStream>, host: &str) -> Result<()> {
         let not_a_node = |cause: &dyn std::fmt::Display| {
             refused(&format!("the peer's certificate is not valid for a node at \"{host}\""), cause)
