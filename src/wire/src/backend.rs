@@ -14,33 +14,33 @@ use pgwire::messages::startup::{
 use quiver_base::{Error, Result, SqlState, SqlType, bounded_field, without_debug_output};
 use quiver_types::oids;
 
-/// What the client is told about COPY data.
+/// The format of COPY data, as announced to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyFormat {
-    /// Binary, else text or csv.
+    /// Whether the format is binary rather than text or CSV.
     pub binary: bool,
-    /// How many columns.
+    /// The number of columns.
     pub columns: usize,
 }
 
-/// Marks a field whose modifier is not told.
+/// The metadata key that marks a computed field, whose type modifier is not reported to the client.
 pub const COMPUTED: &str = "quiver.computed";
 
-/// Says the table's oid and the column's number.
+/// The metadata key for the table OID and column number that a field comes from.
 pub const ORIGIN: &str = "quiver.origin";
 
-/// Whether a client is told the field's modifier.
+/// Whether the field's type modifier is reported to the client.
 pub fn is_told(field: &Field) -> bool {
     !field.metadata().contains_key(COMPUTED)
 }
 
-/// The table's oid and the column's number that a field is.
+/// The table OID and column number that a field comes from.
 pub(crate) fn origin(field: &Field) -> Option<(u32, u16)> {
     let (table, column) = field.metadata().get(ORIGIN)?.split_once(' ')?;
     Some((table.parse().ok()?, column.parse().ok()?))
 }
 
-/// Writes a message: its type, a length to be filled in, its body.
+/// Writes a message: its type, its length and the body that `body` appends.
 pub fn message(out: &mut Vec<u8>, ty: u8, body: impl FnOnce(&mut Vec<u8>)) {
     out.push(ty);
     let start = out.len();
@@ -58,12 +58,12 @@ fn put<M: Message>(out: &mut Vec<u8>, value: &M) {
     message(out, ty, |out| out.extend_from_slice(&body));
 }
 
-/// A text without its NUL characters, which would end it early.
+/// Removes NUL characters, which would terminate the string early.
 fn sendable(text: &str) -> String {
     text.replace('\0', "")
 }
 
-/// Text and a NUL; a NUL inside would end it, so it is left out.
+/// Writes a NUL-terminated string. NUL characters within the text are left out, because they would terminate it early.
 fn put_text(out: &mut Vec<u8>, text: &str) {
     out.extend(text.bytes().filter(|byte| *byte != 0));
     out.push(0);
@@ -74,7 +74,7 @@ pub fn authentication_ok(out: &mut Vec<u8>) {
     put(out, &Authentication::Ok);
 }
 
-/// AuthenticationSASL: the mechanisms.
+/// AuthenticationSASL, with the offered mechanisms.
 pub fn authentication_sasl(out: &mut Vec<u8>, mechanisms: &[&str]) {
     put(out, &Authentication::SASL(mechanisms.iter().map(|it| sendable(it)).collect()));
 }
@@ -104,7 +104,7 @@ pub fn backend_key(out: &mut Vec<u8>, pid: i32, secret: &[u8]) {
     put(out, &BackendKeyData::new(pid, SecretKey::Bytes(Bytes::copy_from_slice(secret))));
 }
 
-/// NegotiateProtocolVersion: this minor version of 3 is spoken; these options are not known.
+/// NegotiateProtocolVersion, with the supported minor version of protocol 3 and the options that were not recognized.
 pub fn negotiate_version(out: &mut Vec<u8>, minor: u16, unknown_options: &[String]) {
     let options = unknown_options.iter().map(|it| sendable(it)).collect();
     put(out, &NegotiateProtocolVersion::new(3_i32 << 16 | i32::from(minor), options));
@@ -146,7 +146,7 @@ pub fn parameter_description(out: &mut Vec<u8>, types: &[SqlType]) {
     put(out, &ParameterDescription::new(types.iter().map(oids::told_oid).collect()));
 }
 
-/// RowDescription. `formats`: one a column.
+/// RowDescription. `formats` has one format code for each column.
 pub fn row_description(out: &mut Vec<u8>, schema: &Schema, formats: &[i16]) -> Result<()> {
     let types = column_types(schema)?;
     message(out, b'T', |out| {
@@ -178,7 +178,7 @@ pub fn column_types(schema: &Schema) -> Result<Vec<SqlType>> {
         .collect()
 }
 
-/// A literal whose type nobody said leaves as text.
+/// The type OID that is reported for a column. A literal of unknown type is reported as text.
 fn sent_oid(ty: &SqlType) -> u32 {
     oids::told_oid(if *ty == SqlType::Unknown { &SqlType::Text } else { ty })
 }
@@ -206,7 +206,7 @@ pub fn error(out: &mut Vec<u8>, error: &Error, fatal: bool) {
     put(out, &ErrorResponse::new(fields));
 }
 
-/// An error that another node has written, from the message's body.
+/// Decodes the body of an ErrorResponse that another node has sent.
 pub fn read_error(body: &[u8]) -> Error {
     let fields = body.split(|byte| *byte == 0).filter_map(|field| field.split_first());
     let (mut state, mut message, mut detail, mut hint) = Default::default();
@@ -247,7 +247,7 @@ fn common_fields(
     detail: Option<&str>,
     hint: Option<&str>,
 ) -> Vec<(u8, String)> {
-    // Internal errors repeat the words of panics and libraries, whichever way they took to get here.
+    // Internal errors may quote Rust debug output from panics and libraries. Removing it here covers every path.
     let shown = |text: &str| match state {
         SqlState::INTERNAL_ERROR => without_debug_output(text).to_string(),
         _ => text.to_owned(),

@@ -1,4 +1,4 @@
-//! What one node of a cluster tells another about a client whose session it passes on.
+//! The information about a client that a node sends along when it forwards the client's session to another node.
 
 use super::connection::Encryption;
 use base64::Engine as _;
@@ -8,39 +8,39 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
-/// What only the node that a client has reached can know.
+/// The properties of a client's connection that only its gateway can know.
 #[derive(Clone, Debug)]
 pub struct Client {
     /// The client's address.
     pub peer: SocketAddr,
-    /// The address to which it has connected, unless it uses the console or a node of an earlier version.
+    /// The address to which the client connected. `None` for the console, or if the gateway runs an earlier version.
     pub server: Option<SocketAddr>,
     /// The parameters of TLS, if the connection uses it.
     pub encryption: Option<Encryption>,
     /// The hash of the certificate that the client has seen.
     pub end_point: Option<Vec<u8>>,
-    /// Who it is, if it has logged in there already.
+    /// The client's login, if the gateway has already authenticated it.
     pub login: Option<Login>,
 }
 
-/// A client that another node has let in.
+/// The login of a client that another node has authenticated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Login {
     /// The name of the role that logged in.
     pub user: String,
     /// The session's database.
     pub database: String,
-    /// What it cancels with.
+    /// The process id that the client uses in cancel requests.
     pub pid: i32,
-    /// The key of cancel requests.
+    /// The secret key for cancel requests.
     pub secret: Secret<Vec<u8>>,
-    /// The oid of its role. Nodes of version 0.1.0 do not send it.
+    /// The OID of the role. Nodes of version 0.1.0 do not send it.
     #[serde(default)]
     pub role: Option<u32>,
 }
 
 impl Client {
-    /// For the other node.
+    /// Encodes the information for another node.
     pub fn encode(&self) -> Vec<u8> {
         let encryption = self.encryption.as_ref().map(|it| json!([it.version, it.cipher]));
         let end_point = self.end_point.as_ref().map(|hash| STANDARD.encode(hash));
@@ -50,7 +50,7 @@ impl Client {
             .into_bytes()
     }
 
-    /// Reads what another node has written.
+    /// Decodes the information that another node has sent.
     pub fn decode(head: &[u8]) -> Result<Client> {
         let parse = || {
             let value: Value = serde_json::from_slice(head).ok()?;
@@ -63,7 +63,7 @@ impl Client {
                 Value::Null => None,
                 hash => Some(STANDARD.decode(hash.as_str()?).ok()?),
             };
-            // Nodes of version 0.1.0 say nothing of it.
+            // Nodes of version 0.1.0 do not send this field.
             let login = serde_json::from_value(value["login"].clone()).ok()?;
             let address = |name: &str| value[name].as_str()?.parse().ok();
             Some(Client { peer: address("peer")?, server: address("server"), encryption, end_point, login })

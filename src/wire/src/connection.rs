@@ -1,5 +1,5 @@
-//! A socket with its two buffers. Reading stops at a bound, so that a client cannot fill the memory by not waiting for answers;
-//! writing waits for the client.
+//! A client's socket with its input and output buffers. Read-ahead is bounded, so a client cannot exhaust memory by sending
+//! requests without waiting for responses. Writes wait until the client reads.
 
 use super::backend;
 use super::client::{Client, Login};
@@ -21,54 +21,54 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
-/// A message's type and length.
+/// The size of a message's header: its type and length.
 const HEAD_BYTES: usize = 5;
-/// What is sent once the output has grown to it.
+/// The size at which buffered output is sent.
 pub const FLUSH_BYTES: usize = 64 * 1024;
 /// How far ahead of a running statement input is read.
 const READ_AHEAD_BYTES: usize = 64 * 1024;
-/// What is taken at once of what has arrived: a query's vector of some hundred dimensions, too.
+/// The size of one non-blocking read. It is large enough for a query with a vector of a few hundred dimensions.
 const PIECE_BYTES: usize = 4 * 1024;
-/// The output buffer is given back to the allocator past this.
+/// An output buffer larger than this is freed after it has been sent.
 const KEEP_BYTES_MAX: usize = 1024 * 1024;
 
-/// What a connection's buffers take without being counted against the memory limit: twice this is what 1,000 connections have beside it.
+/// The input buffer size up to which no memory is counted against the limit. Each connection may use twice this uncounted.
 const UNCOUNTED_BYTES: usize = 256 * 1024;
-/// A long message is there once as it came and once as what is made of it.
+/// A long message is in memory twice: as it was received and in decoded form.
 const COPIES: usize = 2;
 
-/// How long an ended connection waits for a client that does not read.
+/// How long closing a connection waits for a client that does not read.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
 /// A client's connection.
 #[derive(Debug)]
 pub struct Connection {
-    /// From the client.
+    /// The reading side.
     pub input: Input,
-    /// To the client.
+    /// The writing side.
     pub output: Output,
     /// The client's address.
     pub peer: SocketAddr,
     /// The address to which the client has connected, which may be that of another node.
     pub server: Option<SocketAddr>,
-    /// How it is encrypted.
+    /// The TLS parameters, if the connection is encrypted.
     pub encryption: Option<Encryption>,
-    /// What SCRAM can bind a login to.
+    /// The hash of the server's certificate, for SCRAM channel binding.
     pub end_point: Option<Vec<u8>>,
-    /// Another node has passed it on.
+    /// Whether another node has forwarded the connection.
     pub is_passed: bool,
-    /// That node has let the client in, and serves it as far as it reads.
+    /// The client's login, if the forwarding node has authenticated the client and serves its reads itself.
     pub login: Option<Login>,
-    /// The client's own socket; another node has that of one it has passed on.
+    /// The client's own TCP socket. `None` if the connection is forwarded or local.
     pub socket: Option<RawFd>,
-    /// The socket that it comes by, of whomever: once it is closed nobody waits for answers.
+    /// The socket on which messages arrive, from the client or from another node. Once it is closed, no one awaits responses.
     pub comes_by: RawFd,
 }
 
 /// An encrypted connection's properties, as pg_stat_ssl shows them.
 #[derive(Clone, Debug)]
 pub struct Encryption {
-    /// `TLSv1.3`.
+    /// The protocol version, such as `TLSv1.3`.
     pub version: String,
     /// The cipher suite.
     pub cipher: String,
@@ -85,7 +85,7 @@ impl Encryption {
 }
 
 impl Connection {
-    /// Takes a socket. Long messages are counted against the limit that `memory` draws from.
+    /// Wraps a client's socket. Long messages are counted against the limit that `memory` draws from.
     pub fn new(
         stream: TcpStream,
         peer: SocketAddr,
@@ -100,7 +100,7 @@ impl Connection {
         Connection { socket: Some(socket), ..conn }
     }
 
-    /// Takes a client's connection that another node has passed on.
+    /// Wraps a client's connection that another node has forwarded.
     pub fn passed(
         stream: Stream,
         client: Client,
@@ -118,7 +118,7 @@ impl Connection {
         Connection { is_passed: true, ..Connection::of(halves, client, socket, message_bytes_max, memory) }
     }
 
-    /// Takes a connection that this process has opened on behalf of a client, who still has to log in.
+    /// Wraps a connection that this process has opened on behalf of a client that still has to log in.
     pub fn local(
         stream: UnixStream,
         client: Client,
@@ -170,7 +170,8 @@ impl Connection {
         }
     }
 
-    /// Changes how long the system waits for a client that has vanished. The node that has its socket reads of it in what is reported.
+    /// Changes the TCP keepalive and timeout settings. If another node has the client's socket, the changes are reported in
+    /// ParameterStatus messages, which that node applies.
     pub fn limit(&mut self, before: Limits, limits: Limits) {
         if let Some(socket) = self.socket {
             return limits.apply(before, socket);
@@ -182,7 +183,7 @@ impl Connection {
         }
     }
 
-    /// Goes on in another encoding, both ways.
+    /// Switches to another client encoding, in both directions.
     pub fn set_encoding(&mut self, encoding: Option<&'static Encoding>) {
         if let Some(former) = self.output.encoding {
             recode::messages(former, &mut self.output.buffer, self.output.converted);
@@ -191,13 +192,13 @@ impl Connection {
         (self.input.encoding, self.output.encoding) = (encoding, encoding);
     }
 
-    /// What another node would have to know.
+    /// The information that another node needs to take over this connection.
     pub fn client(&self) -> Client {
         let (encryption, end_point) = (self.encryption.clone(), self.end_point.clone());
         Client { peer: self.peer, server: self.server, encryption, end_point, login: None }
     }
 
-    /// Goes on encrypted. A client that was not told to begin its handshake, but did so by itself, must have asked for this protocol.
+    /// Performs the TLS handshake. A client that starts it directly, without an SSLRequest, must select the protocol by ALPN.
     pub async fn encrypt(&mut self, tls: &Tls, is_direct: bool) -> Result<()> {
         let reader = std::mem::replace(&mut self.input.half, Reader::Gone);
         let writer = std::mem::replace(&mut self.output.half, Writer::Gone);
@@ -225,16 +226,16 @@ pub struct Input {
     pub half: Reader,
     buffer: BytesMut,
     message_bytes_max: usize,
-    /// For the long message that is being read, or that was read last.
+    /// The memory for the long message that is being read, or that was read last.
     memory: Reservation,
     refused: Option<Refused>,
-    /// What the client writes in, if that is not UTF-8.
+    /// The client's encoding, if it is not UTF-8.
     encoding: Option<&'static Encoding>,
-    /// The other side is a node of the cluster, which may send what no client may.
+    /// Whether the peer is a node of the cluster, which may send message types that clients may not.
     pub is_forwarded: bool,
-    /// Messages of the client that were taken so far.
+    /// The number of the client's messages that have been decoded so far.
     pub taken: u64,
-    /// The last one as it came, on a node that may have to pass it on.
+    /// The raw bytes of the last message, on a node that may have to forward it.
     last: Option<Bytes>,
     /// Whether the bytes of the last message are retained.
     pub keeps_last: bool,
@@ -242,18 +243,18 @@ pub struct Input {
     pub has_read: bool,
 }
 
-/// A message that there is no memory for. It is read to its end, so that the next one can be.
+/// A message that was refused for lack of memory. It is skipped to its end, so that the next message can be read.
 #[derive(Debug)]
 struct Refused {
     ty: u8,
-    /// Bytes of it that are still to come.
+    /// The number of bytes that remain to be skipped.
     left: usize,
     error: Error,
 }
 
 impl Input {
-    /// The next message; `None` at the end of the connection. Dropping the future loses nothing. An `Err` is fatal: where the next
-    /// message begins is not known.
+    /// Reads the next message; `None` at the end of the connection. Dropping the future loses nothing. An `Err` is fatal, because
+    /// the start of the next message is then unknown.
     pub async fn message(&mut self) -> Result<Option<Message>> {
         self.forget_last();
         if self.refused.is_none() {
@@ -273,7 +274,7 @@ impl Input {
         self.skip_refused().await
     }
 
-    /// [`Self::message`] if it has been read already: those of a pipeline arrive together.
+    /// Like [`Self::message`], but only returns a message that is already buffered, as those of a pipeline usually are.
     pub fn message_at_hand(&mut self) -> Result<Option<Message>> {
         self.forget_last();
         if self.buffer.len() < HEAD_BYTES || self.refused.is_some() {
@@ -283,7 +284,7 @@ impl Input {
         Ok((self.buffer.len() >= bytes).then(|| self.take_message(bytes)))
     }
 
-    /// The last message has been handled when the next is asked for: its memory is free, but for what has been read of the next.
+    /// Releases the memory of the last message, which has been handled once the next is requested. Buffered input stays counted.
     fn forget_last(&mut self) {
         if self.memory.bytes() > 0 {
             let needed = match self.buffer.capacity() {
@@ -294,7 +295,7 @@ impl Input {
         }
     }
 
-    /// Reads past a message that was refused, and gives the error in its place.
+    /// Skips the rest of a refused message, and returns its error as a malformed message.
     async fn skip_refused(&mut self) -> Result<Option<Message>> {
         while let Some(refused) = &mut self.refused {
             let here = refused.left.min(self.buffer.len());
@@ -315,7 +316,7 @@ impl Input {
         Ok(None)
     }
 
-    /// How long the message is that begins here, its head included.
+    /// The length of the first message in the buffer, including its header.
     fn message_bytes(&self) -> Result<usize> {
         let ty = self.buffer[0];
         if !(frontend::is_known(ty)
@@ -334,26 +335,26 @@ impl Input {
         self.taken += u64::from(ty != frontend::CARRIED);
         self.last = self.keeps_last.then(|| body.clone());
         if bytes > UNCOUNTED_BYTES {
-            // The rest would keep the memory of the whole.
+            // Copy the remaining input, which would otherwise keep the whole allocation alive.
             self.buffer = BytesMut::from(self.buffer.as_ref());
         }
         body.advance(HEAD_BYTES);
         frontend::decode(ty, body, self.encoding).unwrap_or_else(|error| Message::Malformed { ty, error })
     }
 
-    /// The last message, as it came.
+    /// The raw bytes of the last message.
     pub fn last_message(&self) -> Bytes {
         self.last.clone().unwrap_or_default()
     }
 
-    /// Has the last message read once more.
+    /// Puts the last message back, so that it is read again.
     pub fn repeat_last(&mut self) {
         let mut buffer = BytesMut::from(self.last_message().as_ref());
         buffer.extend_from_slice(&self.buffer);
         self.buffer = buffer;
     }
 
-    /// The next message as it comes, for another node; `None` when the client leaves. Dropping the future loses nothing.
+    /// Reads the next message undecoded, for forwarding; `None` when the client leaves. Dropping the future loses nothing.
     pub async fn raw_message(&mut self) -> Result<Option<Bytes>> {
         self.forget_last();
         if !self.fill(HEAD_BYTES).await? {
@@ -364,7 +365,7 @@ impl Input {
         Ok((is_whole && self.buffer[0] != b'X').then(|| self.buffer.split_to(bytes).freeze()))
     }
 
-    /// Moves the messages that have arrived whole behind `batch`, for another node, while it is short. Returns how many.
+    /// Moves complete buffered messages to the end of `batch` for forwarding, up to a size limit. Returns their number.
     pub fn append_raw_messages(&mut self, batch: &mut Vec<u8>) -> u64 {
         let mut count = 0;
         // Terminate and malformed messages are left to `raw_message`.
@@ -404,12 +405,12 @@ impl Input {
         Ok(self.buffer.is_empty() && half.peek(&mut first).await.map_err(lost)? == 1 && first[0] == HANDSHAKE)
     }
 
-    /// Whether bytes are waiting: after a refused SSLRequest they would have been sent without encryption on purpose or by an attacker.
+    /// Whether unread input is buffered. Unencrypted data after an SSLRequest comes from a faulty client or from an attacker.
     pub fn has_unread(&self) -> bool {
         !self.buffer.is_empty()
     }
 
-    /// What was read beyond the last packet.
+    /// Removes and returns the input that was read beyond the last packet.
     pub fn take_unread(&mut self) -> Bytes {
         self.buffer.split().freeze()
     }
@@ -427,10 +428,10 @@ impl Input {
         Ok(length)
     }
 
-    /// Reads until so many bytes are there; false if the connection ends before.
+    /// Reads until the buffer holds at least `bytes` bytes. Returns false if the connection ends first.
     async fn fill(&mut self, bytes: usize) -> Result<bool> {
         while self.buffer.len() < bytes {
-            // Room grows with what has arrived, not with what a length word promises.
+            // The buffer grows with the data that has arrived, not with the length that the client claims.
             let room = (bytes - self.buffer.len()).clamp(8 * 1024, self.buffer.len().max(FLUSH_BYTES));
             let needed = (self.buffer.len() + room) * COPIES;
             if needed > UNCOUNTED_BYTES * COPIES && needed > self.memory.bytes() {
@@ -445,11 +446,11 @@ impl Input {
         Ok(true)
     }
 
-    /// Takes what has arrived without waiting, as far as the bound, where the socket is not encrypted. Whether there was anything; an end or an
-    /// error shows when the next message is waited for.
+    /// Reads the available input of an unencrypted socket without waiting, up to the read-ahead limit. Returns whether there was
+    /// any. The end of the connection or an error is reported by the next wait for a message.
     pub fn take_arrived(&mut self) -> bool {
         let Reader::Plain(half) = &self.half else { return false };
-        // Asked directly: the runtime asks only sockets that it was told of, which it hears when the thread sleeps.
+        // Bypass the runtime: it reads only sockets that it knows to be ready, and it polls for that when the thread sleeps.
         let socket = SockRef::from(half.as_ref());
         let before = self.buffer.len();
         let mut piece = [0; PIECE_BYTES];
@@ -467,11 +468,11 @@ impl Input {
         self.buffer.len() > before
     }
 
-    /// Returns when the client has gone. Meanwhile reads ahead as far as the bound.
+    /// Returns when the client has disconnected. Meanwhile it reads ahead, up to the limit.
     pub async fn disconnected(&mut self) {
         loop {
             if self.buffer.len() >= READ_AHEAD_BYTES {
-                // Nothing more is read until the statement ends, so the end of the connection shows when something is sent.
+                // Nothing more is read until the statement ends, so only a write can detect the end of the connection.
                 std::future::pending::<()>().await;
             }
             self.buffer.reserve(8 * 1024);
@@ -490,13 +491,13 @@ pub struct Output {
     pub half: Writer,
     /// Messages that are to be sent.
     pub buffer: Vec<u8>,
-    /// For a long one.
+    /// The memory reserved for a large buffer.
     memory: Reservation,
-    /// What the client reads, if that is not UTF-8. Rows are written in it; what goes with them is converted as it leaves.
+    /// The client's encoding, if it is not UTF-8. Rows are written in it; other messages are converted when they are sent.
     pub encoding: Option<&'static Encoding>,
-    /// So many bytes of the buffer are as they are to be sent.
+    /// The number of bytes at the start of the buffer that need no further conversion.
     converted: usize,
-    /// How often something was sent.
+    /// The number of times that the buffer has been sent.
     pub flushes: u64,
 }
 
@@ -530,7 +531,7 @@ impl Output {
         Ok(())
     }
 
-    /// Counts what has been written against the memory limit, once it is much: 53200 if there is none for it.
+    /// Counts a large buffer against the memory limit. Fails with 53200 if there is not enough memory.
     pub fn count(&mut self) -> Result<()> {
         let (needed, held) = (self.buffer.capacity(), self.memory.bytes());
         if needed > KEEP_BYTES_MAX && needed > held {
@@ -539,32 +540,32 @@ impl Output {
         Ok(())
     }
 
-    /// Sends bytes as another node has written them.
+    /// Sends bytes from another node unchanged.
     pub async fn pass(&mut self, bytes: &[u8]) -> Result<()> {
         self.half.write_all(bytes).await.map_err(lost)?;
         self.half.flush().await.map_err(lost)
     }
 
-    /// Sends what has been written once it is enough to be worth it.
+    /// Sends the buffer if it has reached `FLUSH_BYTES`.
     pub async fn flush_if_full(&mut self) -> Result<()> {
         if self.buffer.len() >= FLUSH_BYTES { self.flush().await } else { Ok(()) }
     }
 
-    /// Says goodbye, as TLS wants it, so that the client can tell an end from a cut. It may be gone already.
+    /// Sends TLS's close notification, so that the client can tell a clean end from a broken connection. Errors are ignored.
     pub async fn close(&mut self) {
         if matches!(self.half, Writer::Tls(_)) {
             let _ = tokio::time::timeout(CLOSE_WAIT, self.half.shutdown()).await;
         }
     }
 
-    /// One byte that is no message: the answer to SSLRequest.
+    /// Sends a single byte without a message header, as the response to SSLRequest requires.
     pub async fn byte(&mut self, byte: u8) -> Result<()> {
         self.buffer.push(byte);
         self.flush().await
     }
 }
 
-/// 08006: nobody is left to tell.
+/// The 08006 error for a lost connection, which can no longer be reported to the client.
 fn lost(error: std::io::Error) -> Error {
     Error::new(SqlState::CONNECTION_FAILURE, format!("connection to client lost: {error}"))
 }

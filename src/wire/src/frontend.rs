@@ -1,11 +1,11 @@
-//! Messages from the client.
+//! Decodes the messages that a client sends.
 
 use bytes::{Buf, Bytes};
 use quiver_base::{Error, Result, Secret, SqlState};
 use quiver_types::decode::utf8;
 use quiver_types::encoding::Encoding;
 
-/// A message after the startup.
+/// A client's message after the startup phase. The comment on each variant begins with its type byte.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)] // the comment on each variant describes its fields
 pub enum Message {
@@ -17,7 +17,7 @@ pub enum Message {
     Bind(Bind),
     /// D.
     Describe(Target),
-    /// E: portal, how many rows (0: all).
+    /// E: portal name, maximum number of rows (0 means all).
     Execute { portal: String, rows_max: u32 },
     /// C.
     Close(Target),
@@ -33,15 +33,15 @@ pub enum Message {
     CopyDone,
     /// f.
     CopyFail(String),
-    /// p: a password or a step of SASL.
+    /// p: a password or a SASL response.
     Password(Secret<Bytes>),
-    /// Of another node, and of no client: the session goes on here. See `session::carried`.
+    /// `@`: hands a session over to this node. Only another node may send it. See `session::carried`.
     TakeOver(Bytes),
-    /// Of another node, and of no client: a note about withheld vectors. See `session::bypass`.
+    /// `%`: a note about withheld vectors. Only another node may send it. See `session::bypass`.
     Bypass(Bytes),
     /// F: the function call protocol, which is refused.
     FunctionCall,
-    /// Any: read whole, so that what follows can be read, but what is inside is wrong.
+    /// Any type: a message with invalid contents. It has been consumed completely, so the next message can be read.
     Malformed { ty: u8, error: Error },
 }
 
@@ -53,14 +53,14 @@ pub enum Target {
     Portal(String),
 }
 
-/// B: parameters for a statement, making a portal.
+/// A Bind message, which creates a portal from a prepared statement and parameter values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Bind {
-    /// The portal to make.
+    /// The name of the portal to create.
     pub portal: String,
-    /// The statement.
+    /// The name of the prepared statement.
     pub statement: String,
-    /// 0 text, 1 binary: none for all text, one for all, or one each.
+    /// The parameters' format codes (0 text, 1 binary): none if all are text, one for all parameters, or one for each.
     pub formats: Vec<i16>,
     /// Values; `None` is NULL.
     pub values: Vec<Option<Bytes>>,
@@ -68,17 +68,17 @@ pub struct Bind {
     pub result_formats: Vec<i16>,
 }
 
-/// The type of what nodes tell each other about a session. No client may send it.
+/// The type of the message in which nodes exchange a session's state. No client may send it.
 pub const CARRIED: u8 = b'@';
-/// The type of what nodes tell each other about withheld vectors. No client may send it.
+/// The type of the message in which nodes exchange notes about withheld vectors. No client may send it.
 pub const BYPASS: u8 = b'%';
 
-/// Types whose messages are long; the others are refused past [`SHORT_BYTES_MAX`], as in PostgreSQL.
+/// Whether messages of this type may be long. As in PostgreSQL, other types are limited to [`SHORT_BYTES_MAX`].
 pub(crate) fn may_be_long(ty: u8) -> bool {
     matches!(ty, b'Q' | b'P' | b'B' | b'd' | b'F' | b'f' | CARRIED | BYPASS)
 }
 
-/// Types that exist.
+/// Whether this is a message type that a client may send.
 pub(crate) fn is_known(ty: u8) -> bool {
     matches!(
         ty,
@@ -86,10 +86,10 @@ pub(crate) fn is_known(ty: u8) -> bool {
     )
 }
 
-/// The most bytes of a message that has no reason to be long.
+/// The maximum size of a message whose type has no reason to be long.
 pub(crate) const SHORT_BYTES_MAX: usize = 10_000;
 
-/// Reads a message from its body. Bytes that are too few or too many are 08P01, text that is not in the client's encoding is 22021.
+/// Decodes a message's body. Missing or surplus bytes fail with 08P01, and invalid text in the client's encoding with 22021.
 pub(crate) fn decode(ty: u8, body: Bytes, encoding: Option<&'static Encoding>) -> Result<Message> {
     let mut body = Body { bytes: body, encoding };
     let message = match ty {
@@ -119,7 +119,7 @@ pub(crate) fn decode(ty: u8, body: Bytes, encoding: Option<&'static Encoding>) -
     if body.bytes.has_remaining() { Err(violation("invalid message format")) } else { Ok(message) }
 }
 
-/// 08P01.
+/// Builds a protocol violation error (08P01).
 pub fn violation(message: impl Into<String>) -> Error {
     Error::new(SqlState::PROTOCOL_VIOLATION, message)
 }
@@ -128,21 +128,21 @@ fn too_short() -> Error {
     violation("insufficient data left in message")
 }
 
-/// What is left of a message's body.
+/// The unread part of a message's body.
 pub struct Body {
     /// The bytes.
     pub bytes: Bytes,
-    /// What its text is in, if that is not UTF-8.
+    /// The encoding of the body's text, if it is not UTF-8.
     pub encoding: Option<&'static Encoding>,
 }
 
 impl Body {
-    /// Of a message in UTF-8.
+    /// Wraps the body of a message in UTF-8.
     pub fn new(bytes: Bytes) -> Body {
         Body { bytes, encoding: None }
     }
 
-    /// Text up to a NUL.
+    /// Reads a NUL-terminated string.
     pub fn text(&mut self) -> Result<String> {
         let text = std::ffi::CStr::from_bytes_until_nul(&self.bytes);
         let end = text.map_err(|_| violation("invalid string in message"))?.count_bytes();
@@ -154,7 +154,7 @@ impl Body {
         Ok(text)
     }
 
-    /// A number.
+    /// Reads a big-endian 32-bit integer.
     pub fn u32(&mut self) -> Result<u32> {
         self.bytes.try_get_u32().map_err(|_| too_short())
     }
@@ -163,7 +163,7 @@ impl Body {
         self.bytes.try_get_i16().map_err(|_| too_short())
     }
 
-    /// A count of items that take at least so many bytes each: no more than can be there.
+    /// Reads a count of items that take at least `item_bytes` each. Fails if that many cannot fit in the rest of the body.
     fn count(&mut self, item_bytes: usize) -> Result<usize> {
         let count = usize::from(self.bytes.try_get_u16().map_err(|_| too_short())?);
         if count * item_bytes > self.bytes.len() { Err(too_short()) } else { Ok(count) }
@@ -216,7 +216,8 @@ impl Body {
     }
 }
 
-/// Parameters in text form as the server has text. The type of a binary one says whether there is text in it.
+/// Converts parameters in text format to UTF-8. Binary parameters are left alone, because only their types show where they
+/// contain text.
 fn texts_from(
     encoding: &Encoding,
     values: Vec<Option<Bytes>>,

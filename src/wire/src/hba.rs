@@ -1,12 +1,12 @@
-//! Host-based rules: who may connect from where to which database, and how they prove who they are. The format is that of
-//! PostgreSQL's pg_hba.conf; what Quiver cannot do is refused when the rules are read, not when somebody connects.
+//! Host-based authentication: rules for which role may connect from where to which database, and by which method. The format is
+//! that of PostgreSQL's pg_hba.conf. Unsupported features are rejected when the rules are loaded, not when a client connects.
 
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{Catalog, Role};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
-/// Where rules come from.
+/// The source of the rules.
 #[derive(Clone, Debug)]
 pub enum HbaSource {
     /// A file.
@@ -15,10 +15,10 @@ pub enum HbaSource {
     Lines(Vec<String>),
 }
 
-/// Rules in their order: the first that fits decides.
+/// An ordered list of rules. The first matching rule decides.
 #[derive(Debug)]
 pub struct Hba {
-    /// Where they were read, for pg_hba_file_rules.
+    /// The name of the rules' source, for pg_hba_file_rules.
     pub file: String,
     /// The rules.
     pub rules: Vec<Rule>,
@@ -27,21 +27,21 @@ pub struct Hba {
 /// A rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The line it stands in, from 1.
+    /// The rule's line number, starting at 1.
     pub line: usize,
-    /// Which connections.
+    /// The type of connection that the rule matches.
     pub kind: Kind,
-    /// Which databases.
+    /// The databases that the rule matches.
     pub databases: Vec<Name>,
-    /// Which roles.
+    /// The roles that the rule matches.
     pub users: Vec<Name>,
-    /// From where; `None`: `local`, which nobody here comes from.
+    /// The client addresses that the rule matches. `None` for a `local` rule, which never matches in Quiver.
     pub address: Option<Address>,
-    /// What to do.
+    /// The authentication method.
     pub method: Method,
 }
 
-/// The first field.
+/// The connection type, which is a rule's first field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // PostgreSQL's words
 pub enum Kind {
@@ -53,44 +53,44 @@ pub enum Kind {
     HostNoGss,
 }
 
-/// A database or role, or several.
+/// A pattern for database or role names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Name {
-    /// This one.
+    /// Exactly this name.
     Exactly(String),
-    /// Every one.
+    /// Every name.
     All,
-    /// The database that is called like the role.
+    /// The database with the same name as the role.
     SameUser,
-    /// A database called like a role that the role is a member of.
+    /// A database with the same name as a role that the connecting role is a member of.
     SameRole,
     /// Members of this role.
     MembersOf(String),
-    /// Replication connections, of which there are none.
+    /// Replication connections, which Quiver does not accept.
     Replication,
 }
 
-/// Where a client is.
+/// A pattern for client addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Address {
-    /// Anywhere.
+    /// Any address.
     All,
-    /// In this network: an address and the mask of its bits that count.
+    /// A network, given as an address and a netmask.
     Network(IpAddr, IpAddr),
 }
 
-/// How a client proves who it is.
+/// An authentication method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// Not at all.
+    /// The client is accepted without authentication.
     Trust,
-    /// It is not let in.
+    /// The client is rejected.
     Reject,
     /// SCRAM-SHA-256. `md5` in a file means the same: every stored password is a SCRAM verifier.
     Scram,
 }
 
-/// Who wants to connect.
+/// A connection attempt to match against the rules.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
     /// The client's address.
@@ -104,7 +104,7 @@ pub struct Candidate<'a> {
 }
 
 impl Hba {
-    /// Reads rules; a line that cannot be carried out is an error that names it.
+    /// Loads the rules. An invalid or unsupported rule is an error that names its line.
     pub fn load(source: &HbaSource) -> Result<Hba> {
         match source {
             HbaSource::File(path) => {
@@ -137,7 +137,7 @@ impl Hba {
         Ok(Hba { file: file.to_owned(), rules })
     }
 
-    /// What the first rule that fits says; 28000 if it rejects, or none fits.
+    /// Returns the method of the first matching rule. Fails with 28000 if that rule rejects the client or no rule matches.
     pub fn method(&self, candidate: Candidate<'_>, catalog: &Catalog) -> Result<Method> {
         let refused = |what: &str| {
             let Candidate { address, user, database, encrypted } = candidate;
@@ -192,7 +192,7 @@ fn fits_user(name: &Name, user: &str, role: Option<&Role>, catalog: &Catalog) ->
     }
 }
 
-/// Membership as it is written down: a superuser is not a member of every role here.
+/// Whether the role has been granted membership in `group`. A superuser does not count as a member of every role here.
 fn is_member(role: Option<&Role>, group: &str, catalog: &Catalog) -> bool {
     let group = catalog.roles.values().find(|role| role.name == group);
     role.zip(group).is_some_and(|(role, group)| catalog.is_member(role.id, group.id))
@@ -200,7 +200,7 @@ fn is_member(role: Option<&Role>, group: &str, catalog: &Catalog) -> bool {
 
 impl Address {
     fn contains(self, client: IpAddr) -> bool {
-        // A client that came by IPv4 to a socket of IPv6 is a client of IPv4.
+        // An IPv4 client that connected to an IPv6 socket is matched as an IPv4 client.
         let Address::Network(network, mask) = self else { return true };
         match (network, mask, client.to_canonical()) {
             (IpAddr::V4(network), IpAddr::V4(mask), IpAddr::V4(client)) => client & mask == network & mask,
@@ -210,14 +210,14 @@ impl Address {
     }
 }
 
-/// A word of a line, and whether it stood in quotes: those name things, however they look.
+/// A word of a line, and whether it was quoted. A quoted word is always a name, even if it looks like a keyword.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Word {
     text: String,
     quoted: bool,
 }
 
-/// The fields of a line, each a list of words with commas between. A comment begins with `#`.
+/// Splits a line into fields, each a comma-separated list of words. A comment begins with `#`.
 fn fields(line: &str) -> Result<Vec<Vec<Word>>, String> {
     let mut fields: Vec<Vec<Word>> = Vec::new();
     let mut characters = line.chars().peekable();
@@ -334,7 +334,7 @@ fn method(text: &str) -> Result<Method, String> {
     }
 }
 
-/// `all`, `10.0.0.0/8`, or an address and a mask in the next field.
+/// Parses `all`, a CIDR address such as `10.0.0.0/8`, or an address with a netmask in the next field.
 fn address<'a>(fields: &mut impl Iterator<Item = &'a [Word]>) -> Result<Address, String> {
     let text = match fields.next() {
         Some([word]) => word.text.as_str(),

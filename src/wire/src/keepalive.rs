@@ -1,4 +1,5 @@
-//! How long the system waits for a client that has vanished: PostgreSQL's settings tcp_keepalives_* and tcp_user_timeout, on a socket.
+//! Applies PostgreSQL's settings `tcp_keepalives_*` and `tcp_user_timeout` to a socket. They determine how soon the operating
+//! system detects a client that has vanished.
 
 use std::os::fd::RawFd;
 use std::sync::LazyLock;
@@ -7,7 +8,7 @@ use std::sync::LazyLock;
 pub const NAMES: [&str; 4] =
     ["tcp_keepalives_idle", "tcp_keepalives_interval", "tcp_keepalives_count", "tcp_user_timeout"];
 
-/// Their options of a socket, and the most that Linux takes for each; it refuses more.
+/// The socket option for each setting, and the largest value that Linux accepts for it.
 const OPTIONS: [(libc::c_int, u32); 4] = [
     (libc::TCP_KEEPIDLE, 32_767),
     (libc::TCP_KEEPINTVL, 32_767),
@@ -15,12 +16,12 @@ const OPTIONS: [(libc::c_int, u32); 4] = [
     (libc::TCP_USER_TIMEOUT, i32::MAX as u32),
 ];
 
-/// What counts for a socket: seconds, seconds, a number, milliseconds.
+/// The values in effect for a socket: idle time and interval in seconds, probe count, and user timeout in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits(pub [u32; 4]);
 
 impl Default for Limits {
-    /// The system's own.
+    /// The operating system's defaults.
     fn default() -> Limits {
         static SYSTEM: LazyLock<Limits> = LazyLock::new(|| {
             let read = |name: &str, usual: u32| {
@@ -34,7 +35,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// After settings were given these values: 0 is the system's own, and what the system would refuse changes nothing, as in PostgreSQL.
+    /// The limits that result from these settings. As in PostgreSQL, 0 selects the system's default, and a value that the system
+    /// would reject changes nothing.
     pub fn with(self, settings: [u32; 4]) -> Limits {
         let system = Limits::default();
         Limits(std::array::from_fn(|place| match settings[place] {
@@ -44,7 +46,7 @@ impl Limits {
         }))
     }
 
-    /// Takes what a ParameterStatus says, if it is one of these settings.
+    /// Updates the limits from the body of a ParameterStatus message. Returns whether it reported one of these settings.
     pub fn learn(&mut self, status: &[u8]) -> bool {
         let mut texts = status.split(|byte| *byte == 0).map(std::str::from_utf8);
         let (Some(Ok(name)), Some(Ok(value))) = (texts.next(), texts.next()) else { return false };
@@ -54,7 +56,7 @@ impl Limits {
         true
     }
 
-    /// Tells the system, as far as something is new.
+    /// Sets the socket options whose values differ from `before`.
     pub fn apply(self, before: Limits, socket: RawFd) {
         for (place, (option, _)) in OPTIONS.iter().enumerate() {
             if self.0[place] != before.0[place] {
@@ -64,13 +66,14 @@ impl Limits {
     }
 }
 
-/// Has the system ask a silent client's machine whether it is still there.
+/// Enables TCP keepalive probes, which check whether an idle client's machine is still reachable.
 pub(crate) fn enable(socket: RawFd) {
     set(socket, libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1);
 }
 
 fn set(socket: RawFd, level: libc::c_int, option: libc::c_int, value: u32) {
-    // SAFETY: the option's value is read from a number that outlives the call; a descriptor that is no socket is an error.
+    // SAFETY: the option's value is read from a number that outlives the call; a descriptor that is not a socket only causes an
+    // error.
     let result = unsafe {
         libc::setsockopt(
             socket,

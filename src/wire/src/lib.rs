@@ -1,8 +1,8 @@
-//! PostgreSQL's protocol: bytes to messages and back, authentication. Knows no SQL.
+//! PostgreSQL's wire protocol: encodes and decodes its messages and handles authentication. It does not interpret SQL.
 //!
-//! The codec is written here and not taken from a crate: what must hold is that a message is read inside its own length and nowhere
-//! else, that text which is not UTF-8 is refused and not repaired, and that rows go from Arrow to the socket without a copy
-//! between.
+//! Quiver decodes client messages and encodes rows itself, rather than with a crate, to guarantee three things: a message is
+//! never read beyond its own length, invalid UTF-8 is rejected rather than repaired, and rows go from Arrow to the socket without
+//! an intermediate copy.
 
 pub mod backend;
 pub mod client;

@@ -1,8 +1,8 @@
-//! Messages to the client that are no errors.
+//! Notices: messages to the client that are not errors.
 
 use quiver_base::SqlState;
 
-/// How loud a notice is. In the order of `client_min_messages`.
+/// The severity of a notice, ordered as for `client_min_messages`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs)] // PostgreSQL's words
 pub enum Severity {
@@ -14,10 +14,10 @@ pub enum Severity {
     Info,
 }
 
-/// A message that is no error: `relation "x" already exists, skipping`.
+/// A message that is not an error, such as `relation "x" already exists, skipping`.
 #[derive(Clone, Debug)]
 pub struct Notice {
-    /// How loud.
+    /// The notice's severity.
     pub severity: Severity,
     /// SQLSTATE; 00000 for most notices.
     pub state: SqlState,

@@ -1,4 +1,4 @@
-//! The client's side of the protocol, for the commands that ask a server and for the workers of subscriptions and embeddings.
+//! The client's side of the protocol, for CLI commands that query a server and for the subscription and embedding workers.
 //!
 //! | file | job |
 //! |---|---|

@@ -1,14 +1,14 @@
-//! Messages and values in a client's own encoding, where that is not UTF-8.
+//! Converts messages and values between UTF-8 and a client encoding other than UTF-8.
 
 use quiver_base::{Result, SqlType};
 use quiver_types::encoding::Encoding;
 use quiver_types::oids;
 use std::ops::Range;
 
-/// A message's type and length.
+/// The size of a message's header: its type and length.
 const HEAD_BYTES: usize = 5;
 
-/// Converts a value that was written at the end of `out` from `start` on. `binary`: its type, if it has the binary form.
+/// Converts the value in `out[start..]` to the client's encoding. `binary` is the value's type if it is in binary format.
 pub fn value(encoding: &Encoding, binary: Option<&SqlType>, out: &mut Vec<u8>, start: usize) -> Result<()> {
     if out[start..].is_ascii() && binary.is_none() {
         return Ok(());
@@ -23,14 +23,14 @@ pub fn value(encoding: &Encoding, binary: Option<&SqlType>, out: &mut Vec<u8>, s
     Ok(())
 }
 
-/// A client's value in the binary form of the type, with its text as the server has it.
+/// Converts the text inside a client's binary value to UTF-8.
 pub fn from_client(encoding: &Encoding, ty: &SqlType, bytes: &[u8]) -> Result<Vec<u8>> {
     convert(ty, bytes, &|bytes| Ok(encoding.decode(bytes)?.into_owned().into_bytes()))
 }
 
-/// Converts the text inside a value in binary form. What is malformed stays as it is: whoever reads it says so.
+/// Converts the text inside a value in binary format. Malformed data is left unchanged, for the type's decoder to report.
 fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
-    // Items follow a head: their length and bytes, in a row each with its type before them.
+    // Converts the items that follow a header. Each has a length and its bytes; in a record, a type OID precedes each item.
     let items = |head: usize, element: Option<&SqlType>| {
         let Some((head, mut rest)) = bytes.split_at_checked(head) else { return Ok(bytes.to_vec()) };
         let mut out = head.to_vec();
@@ -72,7 +72,7 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
         | SqlType::Citext
         | SqlType::Unknown
         | SqlType::Enum(_) => text(bytes),
-        // A version goes before it.
+        // A version byte precedes the text.
         SqlType::Jsonb | SqlType::Jsonpath => match bytes.split_first() {
             Some((version, json)) => Ok([&[*version], text(json)?.as_slice()].concat()),
             None => Ok(Vec::new()),
@@ -85,7 +85,7 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
         SqlType::Multirange(kind) => items(4, Some(&SqlType::Range(kind.clone()))),
         SqlType::Record(_) => items(4, None),
         SqlType::Hstore => items(4, Some(&SqlType::Text)),
-        // Each lexeme is followed by the number of its positions, and these.
+        // Each lexeme is followed by the number of its positions and then the positions.
         SqlType::Tsvector => lexemes(bytes, text, |entry| {
             let end = entry.iter().position(|byte| *byte == 0)?;
             let positions = u16::from_be_bytes(*entry.get(end + 1..)?.first_chunk()?);
@@ -103,7 +103,8 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
     }
 }
 
-/// Converts a count and the items that follow it. `layout` returns the place of the lexeme in the first item, and the item's length.
+/// Converts a count and the items that follow it. `layout` returns the range of the lexeme in the first item, and the item's
+/// length.
 fn lexemes(
     bytes: &[u8],
     text: &dyn Fn(&[u8]) -> Result<Vec<u8>>,
@@ -121,9 +122,9 @@ fn lexemes(
     Ok(out)
 }
 
-/// Converts the names in a RowDescription at the end of `out`, from `start` on.
+/// Converts the column names of the RowDescription in `out[start..]`.
 pub fn columns(encoding: &Encoding, out: &mut Vec<u8>, start: usize) -> Result<()> {
-    /// What follows a column's name.
+    /// The size of the fields that follow a column's name.
     const REST_BYTES: usize = 18;
     let body = start + HEAD_BYTES + 2;
     let mut converted = Vec::with_capacity(out.len() - body);
@@ -141,8 +142,8 @@ pub fn columns(encoding: &Encoding, out: &mut Vec<u8>, start: usize) -> Result<(
     Ok(())
 }
 
-/// Converts what messages from `start` on say beside rows: errors, notices, notifications, settings and tags. They must be told, so that characters which the
-/// encoding lacks become question marks.
+/// Converts the text of the errors, notices, notifications, parameter statuses and command tags in `out[start..]`. These messages
+/// must always be delivered, so characters that the encoding lacks become question marks.
 pub(crate) fn messages(encoding: &Encoding, out: &mut Vec<u8>, start: usize) {
     let mut at = start;
     while let Some(head) = out.get(at..at + HEAD_BYTES) {
@@ -153,7 +154,7 @@ pub(crate) fn messages(encoding: &Encoding, out: &mut Vec<u8>, start: usize) {
         if matches!(ty, b'A' | b'E' | b'N' | b'S' | b'C')
             && let Some(bytes) = out.get(body..end).filter(|bytes| !bytes.is_ascii())
         {
-            // All of it is text with zeros between.
+            // The whole body consists of NUL-separated strings.
             let text = String::from_utf8_lossy(bytes);
             let converted = encoding.encode_lossy(&text).into_owned();
             let new_end = body + converted.len();

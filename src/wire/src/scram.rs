@@ -1,5 +1,5 @@
-//! SCRAM-SHA-256 (RFC 5802, RFC 7677), with and without channel binding, the server's side; and the verifiers that PostgreSQL
-//! keeps in pg_authid.
+//! The server's side of SCRAM-SHA-256 (RFC 5802, RFC 7677), with and without channel binding, and password verifiers in the
+//! format of PostgreSQL's pg_authid.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -12,11 +12,11 @@ use sha2::{Digest, Sha256};
 pub const MECHANISM: &str = "SCRAM-SHA-256";
 /// The mechanism's name with channel binding: the client proves that it talks to the server whose certificate it sees.
 pub const MECHANISM_PLUS: &str = "SCRAM-SHA-256-PLUS";
-/// What the binding is to: the server's certificate.
+/// The supported channel binding type, which binds to the server's certificate.
 const END_POINT: &str = "p=tls-server-end-point";
 const ITERATIONS: u32 = 4_096;
 
-/// What is known about a password: enough to check it, not enough to log in with.
+/// A password verifier. It suffices to check a password, but not to log in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verifier {
     iterations: u32,
@@ -29,7 +29,7 @@ impl Verifier {
     /// The verifier of a password, with a fresh salt.
     pub fn of_password(password: &str) -> Verifier {
         let salt: [u8; 16] = rand::rng().random();
-        // As clients do, and as PostgreSQL does: what cannot be prepared is taken as it is.
+        // As in clients and in PostgreSQL, a password that SASLprep rejects is used unchanged.
         let prepared = stringprep::saslprep(password);
         Self::salted(prepared.as_deref().unwrap_or(password), &salt, ITERATIONS)
     }
@@ -44,7 +44,7 @@ impl Verifier {
         }
     }
 
-    /// One that no password fits, so that an unknown role takes as long to refuse as a wrong password.
+    /// A verifier that matches no password, so that rejecting an unknown role takes as long as rejecting a wrong password.
     pub fn of_nobody() -> Verifier {
         let salt: [u8; 16] = rand::rng().random();
         Verifier {
@@ -76,14 +76,14 @@ impl Verifier {
     }
 }
 
-/// What a login is bound to.
+/// The channel binding of a login.
 #[derive(Clone, Copy, Debug)]
 pub enum Binding<'a> {
-    /// Nothing can be bound to: no TLS, or a certificate without a hash.
+    /// Channel binding is unavailable: there is no TLS, or no hash is defined for the certificate.
     Impossible,
-    /// The client could bind to the certificate, and took the mechanism without.
+    /// Channel binding was offered, but the client chose the mechanism without it.
     Declined,
-    /// The client took the mechanism that binds to the certificate with this hash.
+    /// The client chose channel binding to the certificate with this hash.
     EndPoint(&'a [u8]),
 }
 
@@ -91,14 +91,14 @@ pub enum Binding<'a> {
 #[derive(Debug)]
 pub struct Exchange {
     verifier: Verifier,
-    /// What the client's `c=` must say.
+    /// The value that the client must send as `c=`.
     binding: String,
     nonce: String,
     first_messages: String,
 }
 
 impl Exchange {
-    /// Reads the client's first message; gives the server's.
+    /// Reads the client's first message, and returns the exchange and the server's first message.
     pub fn begin(verifier: Verifier, client_first: &str, binding: Binding<'_>) -> Result<(Exchange, String)> {
         let nonce: [u8; 18] = rand::rng().random();
         Self::begin_with(verifier, client_first, binding, &BASE64.encode(nonce))
@@ -136,7 +136,7 @@ impl Exchange {
         Ok((exchange, server_first))
     }
 
-    /// Reads the client's final message; gives the server's if the proof holds, `None` if it does not.
+    /// Reads the client's final message. Returns the server's final message if the proof is valid, and `None` if it is not.
     pub fn finish(&self, client_final: &str) -> Result<Option<String>> {
         let malformed = || malformed("malformed SCRAM message");
         let (without_proof, proof) = client_final.rsplit_once(",p=").ok_or_else(malformed)?;
@@ -166,7 +166,7 @@ impl Exchange {
     }
 }
 
-/// The first field of the client's first message must fit the mechanism that it took.
+/// Checks that the channel binding flag of the client's first message matches the mechanism that the client chose.
 fn check_flag(flag: &str, binding: Binding<'_>) -> Result<()> {
     let malformed = |detail: &str| Err(malformed("malformed SCRAM message").with_detail(detail));
     match (flag, binding) {
@@ -199,7 +199,7 @@ fn malformed(message: &str) -> Error {
     Error::new(SqlState::PROTOCOL_VIOLATION, message)
 }
 
-/// Compares without telling by time where the difference is.
+/// Compares in constant time.
 fn equal(one: &[u8; 32], other: &[u8; 32]) -> bool {
     one.iter().zip(other).fold(0, |difference, (one, other)| difference | (one ^ other)) == 0
 }

@@ -1,4 +1,4 @@
-//! A socket's two directions, encrypted or not: what a connection reads from and writes to.
+//! The reading and writing halves of a client's socket, which may be plain TCP, TLS or local.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -7,7 +7,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpStream, UnixStream, unix};
 use tokio_rustls::TlsStream;
 
-/// The direction from the client.
+/// The half that reads from the client.
 #[derive(Debug)]
 pub enum Reader {
     /// Without encryption.
@@ -16,11 +16,11 @@ pub enum Reader {
     Tls(ReadHalf<TlsStream<TcpStream>>),
     /// From another part of this process.
     Local(unix::OwnedReadHalf),
-    /// Handed over to a handshake that has not ended well.
+    /// The socket was handed to a TLS handshake that did not complete.
     Gone,
 }
 
-/// The direction to the client.
+/// The half that writes to the client.
 #[derive(Debug)]
 pub enum Writer {
     /// Without encryption.
@@ -29,29 +29,29 @@ pub enum Writer {
     Tls(WriteHalf<TlsStream<TcpStream>>),
     /// To another part of this process.
     Local(unix::OwnedWriteHalf),
-    /// Handed over to a handshake that has not ended well.
+    /// The socket was handed to a TLS handshake that did not complete.
     Gone,
 }
 
-/// Both directions of a plain socket.
+/// Splits a plain socket into its halves.
 pub(crate) fn plain(stream: TcpStream) -> (Reader, Writer) {
     let (read, write) = stream.into_split();
     (Reader::Plain(read), Writer::Plain(write))
 }
 
-/// Both directions of an encrypted one.
+/// Splits an encrypted socket into its halves.
 pub(crate) fn encrypted(stream: TlsStream<TcpStream>) -> (Reader, Writer) {
     let (read, write) = tokio::io::split(stream);
     (Reader::Tls(read), Writer::Tls(write))
 }
 
-/// Both directions of one end of a socket pair.
+/// Splits one end of a socket pair into its halves.
 pub(crate) fn local(stream: UnixStream) -> (Reader, Writer) {
     let (read, write) = stream.into_split();
     (Reader::Local(read), Writer::Local(write))
 }
 
-/// The plain socket that two directions came from; `None` if they are encrypted or gone.
+/// Rejoins the halves of a plain TCP socket. Returns `None` for any other kind.
 pub(crate) fn reunite(reader: Reader, writer: Writer) -> Option<TcpStream> {
     match (reader, writer) {
         (Reader::Plain(read), Writer::Plain(write)) => read.reunite(write).ok(),
@@ -69,7 +69,7 @@ impl AsyncRead for Reader {
             Reader::Plain(half) => Pin::new(half).poll_read(cx, buf),
             Reader::Tls(half) => Pin::new(half).poll_read(cx, buf),
             Reader::Local(half) => Pin::new(half).poll_read(cx, buf),
-            // As at the end of a connection.
+            // Report the end of the stream.
             Reader::Gone => Poll::Ready(Ok(())),
         }
     }

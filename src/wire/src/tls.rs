@@ -1,4 +1,5 @@
-//! TLS: the server's certificate and key, and what SCRAM binds a login to (tls-server-end-point, RFC 5929).
+//! TLS for client connections: loads the server's certificate and key, and computes the certificate's hash for SCRAM channel
+//! binding (tls-server-end-point, RFC 5929).
 
 use quiver_base::Result;
 use quiver_rpc::Renewed;
@@ -11,22 +12,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 
-/// Where certificate and key are.
+/// The paths of the server's certificate and private key.
 #[derive(Clone, Debug)]
 pub struct TlsFiles {
-    /// The certificate and those that lead to its authority, as PEM.
+    /// The certificate chain, as PEM.
     pub cert: PathBuf,
     /// The certificate's private key, as PEM.
     pub key: PathBuf,
 }
 
-/// What encrypts connections.
+/// The TLS configuration for client connections.
 pub struct Tls {
     pub(crate) acceptor: TlsAcceptor,
     /// Accepts HTTPS connections with the same certificate.
     pub https: TlsAcceptor,
     certificate: Option<CertificateDer<'static>>,
-    /// The hash of the certificate that clients bind a login to; `None` for signatures for which nobody has defined one.
+    /// The certificate's hash for channel binding. `None` if no hash is defined for its signature algorithm.
     pub end_point: Option<Vec<u8>>,
 }
 
@@ -36,11 +37,11 @@ impl std::fmt::Debug for Tls {
     }
 }
 
-/// What a client that begins with its handshake must ask for by ALPN, and others may.
+/// The ALPN protocol name. A client that starts TLS directly must request it, and other clients may.
 const PROTOCOL: &[u8] = b"postgresql";
 
 impl Tls {
-    /// Of the files as they are, and again whenever they change.
+    /// Loads the files and reloads them whenever they change.
     pub fn renewed(files: &TlsFiles) -> Result<Renewed<Tls>> {
         let files = files.clone();
         Renewed::new(vec![files.cert.clone(), files.key.clone()], move || Tls::load(&files))
@@ -98,8 +99,9 @@ impl Tls {
     }
 }
 
-/// The certificate's hash, by the hash function of its signature; SHA-256 in place of MD5 and SHA-1 (RFC 5929). `None` where the signature has
-/// none of its own, as Ed25519: clients that can do without are then not asked to bind, which they could not.
+/// Hashes the certificate with the hash function of its signature, using SHA-256 in place of MD5 and SHA-1 (RFC 5929). Returns
+/// `None` if the signature algorithm names no hash function, as with Ed25519. Clients could not bind to such a certificate, so
+/// channel binding is then not offered.
 pub fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
     let (_, certificate_fields, _) = der_item(certificate)?;
     let (_, _, after_body) = der_item(certificate_fields)?;
@@ -155,7 +157,7 @@ fn signature_hash(algorithm: &[u8]) -> Option<Hash> {
     }
 }
 
-/// The hash function among the parameters of RSASSA-PSS (RFC 4055): the first of them, SHA-1 if it is left out.
+/// The hash function in the parameters of RSASSA-PSS (RFC 4055). It is the first parameter and defaults to SHA-1.
 fn pss_hash(parameters: &[u8]) -> Option<Hash> {
     const HASH_ALGORITHM: u8 = 0xa0;
     const SHA1: [u8; 5] = [0x2b, 0x0e, 0x03, 0x02, 0x1a];
@@ -193,7 +195,7 @@ mod tests {
         [&[tag, content.len() as u8], content].concat()
     }
 
-    /// A certificate as far as `end_point` looks: a body, then a signature algorithm.
+    /// Builds only the parts of a certificate that `end_point` reads: a body, then a signature algorithm.
     fn certificate(oid: &[u8], parameters: &[u8]) -> Vec<u8> {
         let algorithm = item(0x30, &[&item(6, oid), parameters].concat());
         item(0x30, &[item(0x30, b"body"), algorithm, item(3, b"signature")].concat())
@@ -231,7 +233,7 @@ mod tests {
             assert_eq!(length(&sha2(last)), Some(bytes), "{last}");
         }
         assert_eq!(length(&sha2(8)), None, "SHA-3");
-        // SHA-1, named or not, gives way to SHA-256.
+        // SHA-1, whether explicit or the default, is replaced by SHA-256.
         assert_eq!(length(&hash(&[0x2b, 0x0e, 0x03, 0x02, 0x1a])), Some(32));
         assert_eq!(length(&[]), Some(32));
         assert_eq!(end_point(&rsa(10, &item(0x30, &[]))).unwrap().len(), 32);

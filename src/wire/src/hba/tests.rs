@@ -1,4 +1,4 @@
-//! Rules as they are read and as they decide.
+//! Tests of parsing and matching host-based authentication rules.
 #![allow(clippy::unwrap_used)] // tests
 
 use super::*;

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// PostgreSQL's longest message.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
-/// What is read at once, and what is collected of COPY data before it is sent.
+/// The size of one read, and the amount of COPY data that is buffered before it is sent.
 const BUFFER_BYTES: usize = 256 << 10;
 const TEXT_OID: u32 = 25;
 
@@ -20,12 +20,12 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 /// The values of a row; `None` is NULL.
 pub type Row = Vec<Option<String>>;
 
-/// What statements have returned.
+/// The results of one or more statements.
 #[derive(Debug, Default)]
 pub struct Answer {
-    /// The rows of all of them.
+    /// The rows of all statements.
     pub rows: Vec<Row>,
-    /// The number of rows that the last one has written or returned.
+    /// The number of rows that the last statement wrote or returned.
     pub count: u64,
 }
 
@@ -54,7 +54,7 @@ impl Outgoing {
         Outgoing { socket, input: BytesMut::new(), output: BytesMut::new(), version: 0 }
     }
 
-    /// Takes a socket on which a session has begun without a login.
+    /// Wraps a socket whose session needs no authentication, and waits until the server is ready.
     pub async fn logged_in(socket: tokio::net::UnixStream) -> Result<Outgoing> {
         let mut connection = Outgoing::new(Box::new(socket));
         connection.finish().await.map(|_| connection)
@@ -92,7 +92,7 @@ impl Outgoing {
         self.finish().await
     }
 
-    /// Starts a COPY in either direction, or a stream of replication.
+    /// Starts a COPY in either direction, or a replication stream.
     pub async fn start_copy(&mut self, sql: &str) -> Result<()> {
         frontend::query(sql, &mut self.output).map_err(lost)?;
         self.flush().await?;
@@ -102,7 +102,7 @@ impl Outgoing {
         }
     }
 
-    /// The next data of a COPY or a stream; `None` at its end. A dropped call loses nothing.
+    /// Reads the next data of a COPY or a replication stream; `None` at its end. Dropping the future loses nothing.
     pub async fn copied(&mut self) -> Result<Option<Bytes>> {
         match self.receive().await? {
             (b'd', data) => Ok(Some(data)),
@@ -117,7 +117,7 @@ impl Outgoing {
             return Ok(());
         }
         self.flush().await?;
-        // A server that has refused a row discards the rest, which may be long.
+        // Check for an error early: a server that has rejected a row discards the remaining data, which may be large.
         futures::FutureExt::now_or_never(self.receive()).transpose().map(drop)
     }
 
@@ -150,13 +150,13 @@ impl Outgoing {
         }
     }
 
-    /// Sends what is buffered.
+    /// Sends the buffered messages.
     pub async fn flush(&mut self) -> Result<()> {
         self.socket.write_all_buf(&mut self.output).await.map_err(lost)?;
         self.socket.flush().await.map_err(lost)
     }
 
-    /// The type and the body of the next message. An error of the server is returned as one.
+    /// Reads the type and the body of the next message. An ErrorResponse is returned as an `Err`.
     pub(super) async fn receive(&mut self) -> Result<(u8, Bytes)> {
         match self.next_message().await? {
             (b'E', body) => Err(error_of(body)),
@@ -164,7 +164,7 @@ impl Outgoing {
         }
     }
 
-    /// Skips the messages that may come at any time.
+    /// Reads the next message, skipping asynchronous messages, which may arrive at any time.
     async fn next_message(&mut self) -> Result<(u8, Bytes)> {
         loop {
             let length = self.input.get(1..5).map_or(usize::MAX, |mut word| word.get_u32() as usize);

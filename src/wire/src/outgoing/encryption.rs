@@ -21,9 +21,9 @@ const SYSTEM_ROOTS: [&str; 4] = [
 /// How one attempt to connect is encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attempt {
-    /// Not at all.
+    /// Without encryption.
     Plain,
-    /// With TLS, unless the server has none.
+    /// With TLS if the server supports it.
     TlsIfOffered,
     /// With TLS.
     Tls,
@@ -32,14 +32,14 @@ pub enum Attempt {
 /// Whether and how connections are encrypted.
 #[derive(Debug)]
 pub struct Encryption {
-    /// What is tried first, and what is tried if the server refuses that.
+    /// The first attempt, and the fallback if the server refuses it.
     pub attempts: (Attempt, Option<Attempt>),
-    /// An error here fails only the attempts that use TLS.
+    /// The TLS configuration. An error here fails only the attempts that use TLS.
     pub config: Result<Arc<ClientConfig>>,
 }
 
 impl Encryption {
-    /// Takes the parameters about TLS.
+    /// Consumes the TLS-related parameters.
     pub fn of(parameters: &mut Parameters) -> Result<Encryption> {
         let root = parameters.take("sslrootcert");
         let is_system = root.as_deref() == Some("system");

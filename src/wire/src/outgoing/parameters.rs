@@ -34,10 +34,10 @@ const VARIABLES: [(&str, &str); 25] = [
     ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION"),
 ];
 
-/// The server of `quiver start` without options.
+/// The parameters of the server that `quiver start` runs without options.
 const LOCAL_SERVER: [(&str, &str); 3] = [("port", "5433"), ("user", "quiver"), ("dbname", "quiver")];
 
-/// Parameters by name. Whoever uses one takes it out, so that none is ignored.
+/// Connection parameters by name. Each is removed when it is used, so that none is silently ignored.
 #[derive(Clone, Default)]
 pub struct Parameters(BTreeMap<String, String>);
 
@@ -54,7 +54,7 @@ pub(super) fn in_home(name: &str) -> Option<PathBuf> {
 }
 
 impl Parameters {
-    /// Reads all sources. A connection string that names a host gets libpq's defaults, and any other those of a local Quiver.
+    /// Reads all sources. A connection string that names a host gets libpq's defaults; any other gets those of a local Quiver.
     pub fn read(connection: &str) -> Result<Parameters> {
         let mut parameters = Parameters::parse(connection)?;
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
@@ -182,7 +182,7 @@ impl Parameters {
         self.0.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
 
-    /// An empty value counts as none.
+    /// Returns a parameter. An empty value counts as not given.
     fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
@@ -260,7 +260,7 @@ fn percent_decoded(text: &str) -> Result<String> {
     String::from_utf8(bytes).map_err(|_| broken())
 }
 
-/// The content of a password file; nothing if it is missing or others may read it.
+/// Reads a password file. The result is empty if the file is missing or other users can read it.
 fn password_file(path: Option<PathBuf>) -> String {
     let Some((metadata, path)) = path.and_then(|path| Some((path.metadata().ok()?, path))) else {
         return String::new();

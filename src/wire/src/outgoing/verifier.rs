@@ -65,7 +65,7 @@ impl ServerCertVerifier for Verifier {
         match trust.chains.verify_server_cert(certificate, intermediates, host, ocsp_response, now) {
             // The name is checked after the chain.
             Ok(_) | Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {}
-            // The web's rules refuse an authority's certificate for a server. They check its dates before that.
+            // Web PKI rules reject a CA certificate as a server's certificate, but only after checking its dates.
             Err(Error::InvalidCertificate(Other(_))) if is_root => {}
             Err(error) => return Err(error),
         }
@@ -103,7 +103,7 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// Whether a host has this name. A leading `*` stands for one label.
+/// Whether a certificate's name matches the host. A leading `*` stands for one label.
 fn matches(name: &str, host: &str) -> bool {
     match (name.strip_prefix("*."), host.split_once('.')) {
         (Some(domain), Some((_, of_host))) => domain.eq_ignore_ascii_case(of_host),
