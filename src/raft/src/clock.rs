@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// The time since the machine started, including the time for which it was suspended. `Instant` leaves that time out, so it must not decide
-/// whether a promise of another node still holds.
+/// The time since the machine started, including the time for which it was suspended. `Instant` leaves that time out, so it must
+/// not decide whether a promise of another node still holds.
 pub fn boot_time() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)

@@ -1,7 +1,8 @@
-//! Authenticates nodes that run without certificates: both ends of a loopback connection must belong to the same user of the machine.
+//! Authenticates nodes that run without certificates: both ends of a loopback connection must belong to the same user of the
+//! machine.
 //!
-//! The kernel knows the owner of every TCP socket, so this needs no shared secret and no help from the peer, which may run an earlier release.
-//! The owner is read through `sock_diag`, or from `/proc` where that interface is missing or forbidden.
+//! The kernel knows the owner of every TCP socket, so this needs no shared secret and no help from the peer, which may run an
+//! earlier release. The owner is read through `sock_diag`, or from `/proc` where that interface is missing or forbidden.
 
 use quiver_base::{Error, Result, SqlState};
 use socket2::{Domain, Protocol, Socket, Type};
@@ -19,7 +20,8 @@ const LISTENING: u8 = 10;
 struct Entry {
     state: u8,
     user: u32,
-    /// 0 if no process holds the socket, because it has been closed or not yet accepted. `user` may then be 0 instead of the owner.
+    /// 0 if no process holds the socket, because it has been closed or not yet accepted. `user` may then be 0 instead of the
+    /// owner.
     inode: u64,
 }
 
@@ -37,7 +39,8 @@ pub(crate) async fn of_callee(stream: &TcpStream) -> Result<u32> {
     let (own, peer) = ends(stream)?;
     let anywhere: IpAddr =
         if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    // A connection that waits to be accepted ends with its listener. If it still waits after this look-up, it waits for the listener found here.
+    // A connection that waits to be accepted ends with its listener. If it still waits after this look-up, it waits for the
+    // listener found here.
     let listener = find(peer, SocketAddr::new(anywhere, 0)).await;
     match (find(peer, own).await, listener) {
         (Some(Entry { state: ESTABLISHED, user, inode: 1.. }), _)
@@ -49,7 +52,8 @@ pub(crate) async fn of_callee(stream: &TcpStream) -> Result<u32> {
     }
 }
 
-/// Fails with F0000 unless `user` runs this process. Root is no exception, since a proxy that root runs relays the connections of all users.
+/// Fails with F0000 unless `user` runs this process. Root is no exception, since a proxy that root runs relays the connections of
+/// all users.
 pub(crate) fn require_own_user(user: u32) -> Result<()> {
     // SAFETY: geteuid takes no arguments and cannot fail.
     let own = unsafe { libc::geteuid() };

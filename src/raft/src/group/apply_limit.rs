@@ -1,7 +1,7 @@
 //! Lets a leader delay committed entries until they are stored in a second place, such as a bucket.
 //!
-//! A delayed entry is neither visible nor acknowledged. The limit holds for one term. When that term ends, the replica applies the
-//! delayed entries as any follower does, and their proposers learn that the outcome is unknown.
+//! A delayed entry is neither visible nor acknowledged. The limit holds for one term. When that term ends, the replica applies
+//! the delayed entries as any follower does, and their proposers learn that the outcome is unknown.
 
 use std::collections::VecDeque;
 use std::thread::Thread;

@@ -1,8 +1,9 @@
 //! Protects a group from a replica whose disk may be an older copy, and which may therefore have forgotten votes and entries.
 //!
-//! Every vote that the replica gave is for a term that some voter still has, and every committed entry that it acknowledged is in some other
-//! voter's log. The maximum over the log ends of all other voters, the **floor**, is therefore an upper bound on what it has forgotten. The
-//! replica behaves as if it had voted in the floor's term, and it helps to elect no candidate whose log ends below the floor, itself included.
+//! Every vote that the replica gave is for a term that some voter still has, and every committed entry that it acknowledged is in
+//! some other voter's log. The maximum over the log ends of all other voters, the **floor**, is therefore an upper bound on what
+//! it has forgotten. The replica behaves as if it had voted in the floor's term, and it helps to elect no candidate whose log
+//! ends below the floor, itself included.
 
 use quiver_base::{Error, LogIndex, Result, SqlState, Term};
 use raft::prelude::{Message, MessageType};
@@ -49,7 +50,8 @@ impl Group {
         self.floor = Some(floor.last);
     }
 
-    /// Whether a message asks for votes for a candidate whose log ends below the floor. Such a message is dropped in both directions.
+    /// Whether a message asks for votes for a candidate whose log ends below the floor. Such a message is dropped in both
+    /// directions.
     pub(super) fn is_below_floor(&self, message: &Message) -> bool {
         let Some(floor) = self.floor else { return false };
         matches!(message.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)

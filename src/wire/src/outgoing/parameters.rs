@@ -191,8 +191,8 @@ impl Parameters {
         self.0.remove(key).filter(|value| !value.is_empty())
     }
 
-    /// One set of parameters for each host of a list, in the order in which they are tried. Each has its password from the password file, if
-    /// no other source gives one.
+    /// One set of parameters for each host of a list, in the order in which they are tried. Each has its password from the
+    /// password file, if no other source gives one.
     pub fn by_host(mut self) -> Result<Vec<Parameters>> {
         let mut list =
             |key| self.take(key).map_or_else(Vec::new, |it| it.split(',').map(str::to_owned).collect());

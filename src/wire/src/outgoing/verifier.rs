@@ -1,5 +1,6 @@
-//! Verifies a server's certificate by libpq's rules. They differ from those of the web in three ways: the host name is checked only on request, a
-//! self-signed certificate may be its own root, and a certificate without alternative names is matched by its common name.
+//! Verifies a server's certificate by libpq's rules. They differ from those of the web in three ways: the host name is checked
+//! only on request, a self-signed certificate may be its own root, and a certificate without alternative names is matched by its
+//! common name.
 
 use super::parameters::invalid;
 use rustls::client::WebPkiServerVerifier;
