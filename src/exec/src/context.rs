@@ -17,7 +17,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// Rows of a batch.
+/// The number of rows in a batch.
 pub(crate) const BATCH_ROWS: usize = 8192;
 
 /// Per-statement state that operators and functions find through the task context.
@@ -29,11 +29,11 @@ pub struct QueryContext {
     pub search: SearchSettings,
     /// How the statement may be planned and executed.
     pub methods: Methods,
-    /// The query nodes that were heard when the statement began.
+    /// The query nodes that were known to be alive when the statement began.
     pub query_nodes: Option<Arc<QueryNodes>>,
     /// Encodes filters for those nodes.
     pub filter_encoder: Option<Arc<dyn FilterEncoder>>,
-    /// What functions may look at beside their arguments.
+    /// The session state that functions may read besides their arguments.
     pub session_inputs: Arc<dyn SessionInputs>,
     /// Set when the statement is cancelled or timed out: blocking work stops at its next batch with 57014.
     pub cancel: Arc<AtomicBool>,
@@ -65,11 +65,11 @@ pub trait FilterEncoder: Send + Sync {
     fn encode(&self, filter: &dyn RowFilter) -> Option<Vec<u8>>;
 }
 
-/// What the results of functions depend on that are not immutable: settings, who asks, what day it is.
+/// The inputs on which the results of non-immutable functions depend: settings, the current role and the date.
 pub trait SessionInputs: Send + Sync + fmt::Debug {
-    /// Text that two statements share only if such functions give both the same results for the same rows.
+    /// A fingerprint that two statements share only if such functions return the same results for the same rows in both.
     fn text(&self) -> String;
-    /// What `now` means, in microseconds since 1970.
+    /// The value of `now`, in microseconds since 1970.
     fn now_us(&self) -> i64;
     /// The role that the session acts as.
     fn role(&self, _catalog: &Catalog) -> Option<u32> {
@@ -108,21 +108,21 @@ impl SessionInputs for () {
     }
 }
 
-/// What operators ask of the running statement.
+/// The interface through which operators access the running statement.
 pub(crate) trait Statement: Send + Sync + fmt::Debug {
-    /// One snapshot a shard, in the order of `table.shards`.
+    /// One snapshot for each shard, in the order of `table.shards`.
     fn snapshots(&self, table: &Table) -> Result<Vec<Arc<Snapshot>>>;
     /// The same snapshots for an estimate, or for a caller that records its read itself. [`Self::snapshots`] records a read of all rows.
     fn unrecorded_snapshots(&self, table: &Table) -> Result<Vec<Arc<Snapshot>>> {
         self.view().map_or_else(|| self.snapshots(table), |view| view.snapshots(table))
     }
-    /// The table as storage wants it described.
+    /// The table's description in the form that storage uses.
     fn layout(&self, table: &Arc<Table>) -> Arc<TableLayout>;
     /// The catalog in which partitions are found. A task of a distributed plan has none.
     fn view(&self) -> Option<&ReadView> {
         None
     }
-    /// What counts how tables are read, if anything does.
+    /// The counters of table and index usage, if the statement has them.
     fn usage(&self) -> Option<&Usage> {
         None
     }
@@ -146,10 +146,11 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
         None
     }
     fn is_cancelled(&self) -> bool;
-    /// What functions that are not immutable look at; see [`SessionInputs::text`]. `with_time`: the moment as well, not only the day.
+    /// A fingerprint of the inputs of non-immutable functions; see [`SessionInputs::text`]. With `with_time`, it includes the
+    /// time of day as well as the date.
     fn session_inputs(&self, with_time: bool) -> String;
 
-    /// Counts a scan: through an index, or of the rows one after the other.
+    /// Counts an index scan, or a sequential scan if `index` is `None`.
     fn count_scan(&self, table: &Table, index: Option<IndexId>) {
         let database = self.view().map(|view| view.database().id).unwrap_or_default();
         match (self.usage(), index) {
@@ -257,7 +258,7 @@ impl Statement for TaskStatement {
     }
 
     fn is_cancelled(&self) -> bool {
-        // A scan asks before each part of a segment that it reads.
+        // A scan calls this before each part of a segment that it reads.
         self.run.note_progress();
         self.run.has_ended()
     }
@@ -280,7 +281,7 @@ pub(crate) fn statement(config: &SessionConfig) -> Option<Arc<dyn Statement>> {
     }
 }
 
-/// Runs something that blocks without holding up the runtime's other tasks.
+/// Runs blocking work without holding up the runtime's other tasks.
 pub fn off_the_runtime<T>(work: impl FnOnce() -> T) -> T {
     match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

@@ -40,11 +40,12 @@ use std::sync::Arc;
 /// DataFusion with our rules, operators, functions and memory limit.
 #[derive(Clone)]
 pub struct Engine {
-    /// What a statement's state has but for its context. It has no functions by name, as every statement would copy their maps.
+    /// The session state that each statement copies before adding its context. It has no function registry, because every
+    /// statement would copy those maps.
     template: Arc<SessionState>,
     /// The same without the optional rules.
     basic_template: Arc<SessionState>,
-    /// The same rules and options, with all functions.
+    /// A state with the same rules and options, and with all functions registered.
     functions: Arc<SessionState>,
     /// The pool of the statements that have temporary files. The templates have another one on the same budget.
     pool: Arc<BudgetPool>,
@@ -54,7 +55,7 @@ pub struct Engine {
 quiver_base::opaque_debug!(Engine);
 
 impl Engine {
-    /// An engine whose queries draw from `memory`.
+    /// Creates an engine whose queries reserve their memory from `memory`.
     pub fn new(memory: Arc<MemoryBudget>) -> Result<Arc<Engine>> {
         cancel::hand_on_interrupts();
         let steady = steady(&memory, pgvector::sized::all(&memory));
@@ -65,7 +66,7 @@ impl Engine {
             SessionStateBuilder::new()
                 .with_config(config())
                 .with_runtime_env(runtime.clone())
-                // The rule for DISTINCT ON looks this one up.
+                // The rule for DISTINCT ON looks this function up by name.
                 .with_aggregate_functions(vec![first_value_udaf()])
                 .with_analyzer_rules(
                     rules::analysis().into_iter().map(|rule| Arc::new(Interruptible(rule)) as _).collect(),
@@ -111,14 +112,14 @@ impl Engine {
         state
     }
 
-    /// A session state without data, to plan and evaluate what reads no table.
+    /// A session state without data, for planning and evaluating queries that read no table.
     pub fn bare_state(&self) -> SessionState {
         let mut state = SessionState::clone(&self.template);
         state.mark_start_execution();
         state
     }
 
-    /// Optimises and plans.
+    /// Optimises a logical plan and creates its physical plan.
     pub async fn plan(&self, state: &SessionState, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
         let bound = self.with_scores(state, plan)?;
         if let Some((_, scorers)) = &bound {
@@ -130,7 +131,8 @@ impl Engine {
         state.query_planner().create_physical_plan(&optimized, state).await.map_err(from_datafusion)
     }
 
-    /// The plan with an index for each `<@>`, and what these calls need a statement for. `None` if it has none.
+    /// Binds each `<@>` in the plan to an index. Also returns the scorers, which must be given a statement before they run.
+    /// Returns `None` if the plan has no `<@>`.
     pub(crate) fn with_scores(
         &self,
         state: &SessionState,
@@ -198,7 +200,7 @@ impl Engine {
         }))
     }
 
-    /// A state that knows all functions by name.
+    /// A state in which all functions are registered by name.
     pub fn functions(&self) -> &Arc<SessionState> {
         &self.functions
     }
@@ -208,12 +210,12 @@ impl Engine {
         &self.pool.budget
     }
 
-    /// What all queries draw memory from.
+    /// The runtime environment, whose memory pool all queries share.
     pub(crate) fn runtime(&self) -> &Arc<RuntimeEnv> {
         self.template.runtime_env()
     }
 
-    /// What a plan runs with that was made for an earlier statement: the state without what only planning needs.
+    /// The task context for running a cached plan. It leaves out the parts of the session state that only planning needs.
     pub(crate) fn task(&self, context: Arc<impl Statement + 'static>) -> TaskContext {
         let mut config = self.template.config().clone();
         config.set_extension(context);
@@ -230,8 +232,8 @@ impl Engine {
         )
     }
 
-    /// An expression ready to evaluate over batches of `schema`, in this statement and later ones, with types coerced. Simplified as a
-    /// plan's would be: some functions, coalesce among them, exist only until then.
+    /// Compiles an expression for batches of `schema`, for use in this statement and later ones. Types are coerced, and the
+    /// expression is simplified as in a plan, because some functions, such as `coalesce`, cannot run before that step.
     pub fn bind_expr(
         &self,
         state: &SessionState,
@@ -256,7 +258,7 @@ impl Engine {
     }
 }
 
-/// Evaluates expressions over a batch: one array each, as long as the batch.
+/// Evaluates expressions over a batch. Returns one array for each expression, as long as the batch.
 pub fn evaluate(exprs: &[Arc<dyn PhysicalExpr>], batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
     exprs.iter().map(|expr| crate::scalar::one_row::evaluated(expr, batch).map_err(from_datafusion)).collect()
 }
@@ -274,7 +276,7 @@ fn config() -> SessionConfig {
     let mut config = SessionConfig::new()
         .with_batch_size(BATCH_ROWS)
         .with_information_schema(false)
-        // The template's would be shared by all statements; tables are found through the caller's catalog.
+        // All statements would share the template's catalog. Tables are found through the caller's catalog instead.
         .with_create_default_catalog_and_schema(false);
     let options = config.options_mut();
     options.sql_parser.map_string_types_to_utf8view = false;
@@ -282,20 +284,20 @@ fn config() -> SessionConfig {
     options.sql_parser.enable_ident_normalization = true;
     // PostgreSQL: NULLs are larger than everything else.
     options.sql_parser.default_null_ordering = "nulls_max".to_owned();
-    // What reads a subquery, a view or a WITH query takes its rows in the order that it has.
+    // A query that reads a subquery, a view or a WITH query receives its rows in their sorted order.
     options.sql_parser.enable_subquery_sort_elimination = false;
     options.execution.collect_statistics = false;
     // The pool makes a sort spill while there is still room for its merge.
     options.execution.sort_spill_reservation_bytes = 0;
-    // A few rows, as of a look-up by key, are not worth a task a processor.
+    // A few rows, such as those of a key lookup, are not worth one task per CPU.
     options.execution.use_row_number_estimates_to_optimize_partitioning = true;
-    // Rows that come in an order stay in it: `INSERT … SELECT` numbers them so.
+    // Rows must keep their input order, because `INSERT … SELECT` numbers them in that order.
     options.optimizer.enable_round_robin_repartition = false;
-    // Branches of a union name their columns by different ids, of which its logical and its physical schema keep different ones.
+    // The branches of a union have different column ids, and its logical and physical schemas keep different ones.
     options.execution.skip_physical_aggregate_schema_check = true;
     // Joins pass their keys to scans by themselves (`joins/index_join`).
     options.optimizer.enable_join_dynamic_filter_pushdown = false;
-    // An interleaved union has no order of its branches.
+    // An interleaved union would lose the order of its branches.
     options.optimizer.prefer_existing_union = true;
     config
 }

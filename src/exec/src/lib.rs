@@ -1,6 +1,6 @@
-//! Query planning and execution with DataFusion. This crate knows nothing of PostgreSQL's protocol, of Raft or of files.
+//! Query planning and execution with DataFusion. This crate is independent of PostgreSQL's protocol, of Raft and of file formats.
 //!
-//! Each directory imports only from those that stand below it in this table.
+//! Each directory imports only from the directories below it in this table.
 //!
 //! | directory | job |
 //! |---|---|

@@ -1,6 +1,6 @@
 //! The properties of each physical operator that rules, the plan cache and the inline executor depend on.
 //!
-//! An operator that is not named here gets the cautious defaults: nothing is passed through it, and its plan is never reused.
+//! An operator that is not listed here gets conservative defaults: nothing is pushed through it, and its plan is never reused.
 
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
@@ -60,13 +60,13 @@ pub(crate) struct Node {
     pub(crate) role: Role,
     /// Whether the operator can run again once its state has been reset.
     pub(crate) is_reusable: bool,
-    /// Whether it runs each input once, and as it is. Others run an input for each row or round, or look inside it.
+    /// Whether the operator runs each input once and unchanged. Others run an input for each row or round, or inspect it.
     pub(crate) runs_inputs_once: bool,
     /// Whether that holds at least for its first input.
     runs_first_input_once: bool,
 }
 
-/// What an operator does with the rows of its inputs. Apart from that, it may have a limit.
+/// How an operator treats the rows of its inputs. In any role, it may also have a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     /// It returns each partition as it is.
@@ -141,7 +141,7 @@ pub(crate) fn role(plan: &Plan) -> Role {
     Node::of(plan).role
 }
 
-/// The windows that an operator computes, if it is of that kind.
+/// The window expressions of a window operator, or `None` for other operators.
 pub(crate) fn windows_of(plan: &Plan) -> Option<&[Arc<dyn WindowExpr>]> {
     let bounded = plan.downcast_ref().map(BoundedWindowAggExec::window_expr);
     bounded.or_else(|| plan.downcast_ref().map(WindowAggExec::window_expr))
@@ -171,7 +171,8 @@ pub(crate) fn is_transparent(plan: &Plan) -> bool {
     matches!(role(plan), Role::Passes | Role::Moves) && plan.fetch().is_none()
 }
 
-/// DataFusion's operators. The inline executor asks for each operator that it runs, so this is a table and not a chain of downcasts.
+/// The roles of DataFusion's operators. The inline executor looks up each operator that it runs, so this is a table
+/// rather than a chain of downcasts.
 static ROLES: [(TypeId, Role); 20] = [
     (TypeId::of::<ProjectionExec>(), Role::Projects),
     (TypeId::of::<CooperativeExec>(), Role::Passes),

@@ -10,18 +10,19 @@ pub enum RuleSet {
 }
 
 impl RuleSet {
-    /// Whether this set has the rules of another.
+    /// Whether this set contains all rules of `other`.
     pub(crate) fn includes(self, other: RuleSet) -> bool {
         self >= other
     }
 
-    /// The rules of a table that are in this set.
+    /// Selects from a list of rules those that belong to this set.
     pub(crate) fn choose<R>(self, rules: Vec<(RuleSet, R)>) -> Vec<R> {
         rules.into_iter().filter(|(set, _)| self.includes(*set)).map(|(_, rule)| rule).collect()
     }
 }
 
-/// The ways of planning and executing that a session allows. Each gives the same answers, so a user can turn one off to avoid a fault in it.
+/// The planning and execution methods that a session allows. All give the same results, so a user can turn one off to
+/// work around a bug in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Methods {
     /// The rules that plan the statement.
@@ -43,7 +44,7 @@ pub struct SearchSettings {
     pub ef_search: usize,
     /// ivfflat.probes.
     pub probes: usize,
-    /// enable_indexscan: off means exact.
+    /// `enable_indexscan`. If it is off, searches are exact.
     pub use_index: bool,
     /// Whether the statement declares a cursor, of which only the first rows may be read.
     pub is_for_cursor: bool,

@@ -26,21 +26,21 @@ use std::sync::Arc;
 /// More values than this are cheaper to find by a scan.
 pub(super) const VALUES_MAX: usize = 1000;
 
-/// An OR with more sides says nothing.
+/// An OR with more branches than this yields no constraints.
 const ALTERNATIVES_MAX: usize = 64;
 
-/// What is understood of a predicate.
+/// The constraints that were extracted from a predicate.
 #[derive(Debug, Default)]
 pub(crate) struct Constraints {
     /// A row that passes meets each of these.
     pub(crate) all: Vec<Constraint>,
-    /// It also meets those of one side of an OR.
+    /// A row that passes also meets all constraints of one of these, which are the branches of an OR.
     pub(crate) alternatives: Vec<Vec<Constraint>>,
-    /// A row that meets `all` passes.
+    /// Whether every row that meets `all` passes the predicate.
     pub(crate) is_exact: bool,
 }
 
-/// Of a predicate over rows that `schema` describes, whose column `i` is `columns[i]`.
+/// Extracts the constraints of a predicate over `schema`, whose column `i` is `columns[i]`.
 pub(crate) fn of(
     predicate: &Arc<dyn PhysicalExpr>,
     schema: &Schema,
@@ -63,7 +63,7 @@ pub(crate) fn of(
             }
             continue;
         }
-        // Values of several types are no array.
+        // Values of different types cannot form an array.
         let array =
             |(column, values)| Some((column, Allowed::Values(ScalarValue::iter_to_array(values).ok()?)));
         let said = values(conjunct, schema).and_then(array).or_else(|| items(conjunct));
@@ -92,7 +92,8 @@ pub(crate) fn of(
     Ok(found)
 }
 
-/// What each side of an OR says, such as `a < 1 OR a = 1 AND b < 2`, which is `(a, b) < (1, 2)`. `None` if one says nothing.
+/// The constraints of each branch of an OR, such as `a < 1 OR a = 1 AND b < 2`, which is `(a, b) < (1, 2)`. Returns `None` if
+/// a branch has no constraint.
 fn alternatives(
     expr: &Arc<dyn PhysicalExpr>,
     schema: &Schema,
@@ -132,12 +133,12 @@ fn either(expr: &Arc<dyn PhysicalExpr>) -> Option<[&Arc<dyn PhysicalExpr>; 2]> {
 struct Range {
     low: Bound<ScalarValue>,
     high: Bound<ScalarValue>,
-    /// All values between them pass.
+    /// Whether all values between the bounds pass.
     is_exact: bool,
 }
 
 impl Range {
-    /// To what both allow.
+    /// Narrows this range to its intersection with `other`.
     fn narrow(&mut self, other: Range) {
         self.is_exact &= other.is_exact;
         for (own, new, nearer) in
@@ -229,7 +230,7 @@ fn regex_prefix(pattern: &str) -> Option<&str> {
     }
 }
 
-/// `c = 1`, `c IN (1, 2)`, `c = 1 OR c = 2`.
+/// Recognises `c = 1`, `c IN (1, 2)` and `c = 1 OR c = 2`.
 fn values(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Vec<ScalarValue>)> {
     if let Some(list) = expr.downcast_ref::<InListExpr>() {
         let column = list.expr().downcast_ref::<Column>()?.index();
@@ -254,7 +255,7 @@ fn values(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Vec<S
     }
 }
 
-/// `c IS NULL`, `c IS NULL OR c < 1`.
+/// Recognises `c IS NULL` and `c IS NULL OR c < 1`.
 fn null_or(expr: &Arc<dyn PhysicalExpr>, schema: &Schema, columns: &[ColumnId]) -> Option<Constraint> {
     let null = |expr: &Arc<dyn PhysicalExpr>| {
         let tested = expr.downcast_ref::<IsNullExpr>()?.arg().downcast_ref::<Column>()?.index();
@@ -274,13 +275,13 @@ fn null_or(expr: &Arc<dyn PhysicalExpr>, schema: &Schema, columns: &[ColumnId]) 
     Some(Constraint { column, allowed: Allowed::NullOr(Box::new(own.allowed)) })
 }
 
-/// `c @@ 'a & b'`, `c LIKE '%a%'`, `c % 'a'`, `c @? '$.a ? (@ == 1)'`.
+/// Recognises `c @@ 'a & b'`, `c LIKE '%a%'`, `c % 'a'` and `c @? '$.a ? (@ == 1)'`.
 fn terms(condition: &TermCondition, columns: &[ColumnId]) -> Option<Constraint> {
     let column = *columns.get(condition.indexed.downcast_ref::<Column>()?.index())?;
     Some(Constraint { column, allowed: condition.allowed(&literal(&condition.value)?)? })
 }
 
-/// `c = ANY (list)`.
+/// Recognises `c = ANY (list)`.
 fn listed(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
     let (value, members) = Listed::of(expr)?;
     Some((value.downcast_ref::<Column>()?.index(), Allowed::Values(members.values().clone())))
@@ -309,7 +310,7 @@ fn items(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
         ScalarValue::Utf8(text) => text,
         _ => None,
     };
-    // All of some items with a NULL among them are nowhere: there is nothing to be found by.
+    // No array contains all items of a list that has a NULL, so there is nothing to search for.
     let known = |list: &ArrayRef| list.null_count() == 0;
     let (column, allowed) = match call.name() {
         "arraycontains" => (column(left)?, Allowed::Items(list(right).filter(known)?, Share::All)),
@@ -345,7 +346,7 @@ fn texts(list: &ArrayRef) -> Option<Vec<String>> {
     Some(list.as_string_opt::<i32>()?.iter().flatten().map(str::to_owned).collect())
 }
 
-/// `c <-> '[1,2]' < 3`.
+/// Recognises a bound on a distance, such as `c <-> '[1,2]' < 3`.
 fn near(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
     let comparison = expr.downcast_ref::<BinaryExpr>()?;
     let (measured, op, radius) = match (literal(comparison.left()), literal(comparison.right())) {
@@ -373,7 +374,7 @@ fn near(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
     Some((column, Allowed::Near(Near { metric: distance.metric(), query, radius })))
 }
 
-/// A column compared with a value of its type, the column at the left.
+/// Recognises a comparison of a column with a value of its type, and normalises it so that the column is on the left.
 fn comparison(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Operator, ScalarValue)> {
     let binary = expr.downcast_ref::<BinaryExpr>()?;
     let (operand, op, value) = match (literal(binary.left()), literal(binary.right())) {
@@ -391,7 +392,7 @@ fn comparison(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, O
     (is_interval && call.name() == "interval_key").then_some((column, op, interval(&value)?))
 }
 
-/// An interval of so many nanoseconds; none if there is none.
+/// Converts a number of nanoseconds to an interval. Returns `None` for NULL or a value out of range.
 fn interval(nanos: &ScalarValue) -> Option<ScalarValue> {
     const DAY: i128 = 86_400_000_000_000;
     let ScalarValue::Decimal128(Some(nanos), _, 0) = nanos else { return None };
@@ -400,7 +401,7 @@ fn interval(nanos: &ScalarValue) -> Option<ScalarValue> {
     Some(ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(0, days, rest))))
 }
 
-/// A constant's value, a cast that the planner left on it included.
+/// The value of a constant, after applying any cast that the planner left on it.
 pub(super) fn literal(expr: &Arc<dyn PhysicalExpr>) -> Option<ScalarValue> {
     if let Some(cast) = expr.downcast_ref::<CastExpr>() {
         return literal(cast.expr())?.cast_to(cast.cast_type()).ok();

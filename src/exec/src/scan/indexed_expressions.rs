@@ -24,23 +24,23 @@ use quiver_types::vector::{dense_column, to_vector};
 use std::any::Any;
 use std::sync::Arc;
 
-/// What kind of values an index holds.
+/// The type of the values in a vector index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexedType {
-    /// `vector` of so many dimensions.
+    /// `vector` with this number of dimensions.
     Dense(u16),
-    /// `halfvec` of so many dimensions.
+    /// `halfvec` with this number of dimensions.
     Half(u16),
     /// `bit` of this length, as zeros and ones.
     Bits(u16),
-    /// `sparsevec` of so many dimensions.
+    /// `sparsevec` with this number of dimensions.
     Sparse(u32),
-    /// Arrays of `vector` or `halfvec` of so many dimensions.
+    /// Arrays of `vector` or `halfvec` with this number of dimensions.
     Arrays(u16, Element),
 }
 
 impl IndexedType {
-    /// Of a SQL type; `None` for those that no vector index holds.
+    /// The indexed type for a SQL type, or `None` if no vector index supports it.
     pub fn of(ty: &SqlType) -> Option<IndexedType> {
         match ty {
             SqlType::Vector(Some(dim)) => Some(IndexedType::Dense(*dim)),
@@ -77,7 +77,7 @@ impl IndexedType {
         }
     }
 
-    /// Values as vectors.
+    /// Converts values of this type to the vectors that the index holds.
     fn vectors(self, values: &ArrayRef) -> Result<ArrayRef> {
         match self {
             IndexedType::Dense(dim) | IndexedType::Half(dim) => to_vector(values, Some(dim)),
@@ -95,11 +95,11 @@ impl IndexedType {
     }
 }
 
-/// Arrays of `vector` or `halfvec` as arrays of `vector`.
+/// Converts arrays of `vector` or `halfvec` to arrays of `vector`.
 fn vector_arrays(values: &ArrayRef, dim: u16) -> Result<ArrayRef> {
     let arrays =
         values.as_list_opt::<i32>().ok_or_else(|| Error::internal("arrays of vectors were expected"))?;
-    // A slice of a column shares the items of all its rows.
+    // A slice of a column still holds the items of the whole column.
     let (first, end) = (arrays.offsets()[0] as usize, arrays.offsets()[arrays.len()] as usize);
     let items = to_vector(&arrays.values().slice(first, end - first), Some(dim))?;
     let field = Arc::new(SqlType::Vector(Some(dim)).field("item", true));
@@ -114,16 +114,16 @@ pub(crate) fn sparse_vector(stored: &[u8]) -> Result<SparseVector> {
     Ok(SparseVector { dim: read.dim(), places, values })
 }
 
-/// A bit string as a vector.
+/// Converts a bit string to a vector of zeros and ones.
 pub(crate) fn zeros_and_ones(stored: &[u8]) -> Result<Vec<f32>> {
     let bits = BitsRef::read(stored)?;
     Ok((0..bits.len()).map(|at| f32::from(u8::from(bits.bit(at)))).collect())
 }
 
-/// The rows of a partial index.
+/// The condition that selects the rows of a partial index.
 #[derive(Debug)]
 pub(crate) struct IndexedRows {
-    /// Over the table's columns; a row must pass all.
+    /// The conditions, over the table's columns. A row must pass all of them.
     pub(crate) conjuncts: Vec<Arc<dyn PhysicalExpr>>,
     pub(crate) filter: Arc<ExprFilter>,
 }
@@ -146,20 +146,20 @@ impl RowFilter for IndexedRows {
     }
 }
 
-/// The vectors of an index over an expression.
+/// Computes the vectors of an expression index.
 #[derive(Debug)]
 pub(crate) struct IndexedExpr {
-    /// Over the table's columns.
+    /// The indexed expression, over the table's columns.
     pub(crate) expr: Arc<dyn PhysicalExpr>,
-    /// The rows of a partial index, over the table's columns.
+    /// The conditions of a partial index, over the table's columns.
     pub(crate) conjuncts: Vec<Arc<dyn PhysicalExpr>>,
     pub(crate) of: IndexedType,
     pub(crate) columns: Vec<ColumnId>,
-    /// Of those columns.
+    /// The schema of `columns`.
     pub(crate) schema: SchemaRef,
-    /// Over `schema`.
+    /// The indexed expression, over `schema`.
     pub(crate) narrow: Arc<dyn PhysicalExpr>,
-    /// Over `schema`.
+    /// The condition of a partial index, over `schema`.
     pub(crate) predicate: Option<Arc<dyn PhysicalExpr>>,
 }
 
@@ -193,7 +193,7 @@ impl ComputedVectors for IndexedExpr {
         let batch = batch_of(self.schema.clone(), batch.columns().to_vec(), batch.num_rows())?;
         match self.all(&batch) {
             Ok(vectors) => Ok(vectors),
-            // A dead row may be one that the expression fails on.
+            // The expression may fail on a dead row.
             Err(_) => self.one_by_one(&batch),
         }
     }
@@ -235,7 +235,7 @@ impl IndexedExpr {
         if rows.is_empty() { Ok(null.slice(0, 0)) } else { Ok(concat(&rows)?) }
     }
 
-    /// Fails as the expression does on a row that is to be in the index. `batch` has all columns of the table.
+    /// Returns the expression's error if it fails on a row that belongs in the index. `batch` has all columns of the table.
     fn check(&self, batch: &RecordBatch) -> Result<()> {
         let checked = match self.conjuncts.is_empty() {
             true => batch.clone(),
@@ -248,7 +248,7 @@ impl IndexedExpr {
     }
 }
 
-/// Refuses rows that an index over an expression cannot take.
+/// Rejects rows on which the expression of a vector index fails.
 #[derive(Clone, Debug)]
 pub struct IndexChecks(Arc<TableLayout>);
 
@@ -262,13 +262,14 @@ impl IndexChecks {
         layout.vector_indexes.iter().any(|index| computed(index).is_some()).then_some(IndexChecks(layout))
     }
 
-    /// Fails as an expression does on a row that is to be in its index. The batch has the table's live columns, in order.
+    /// Returns an expression's error if it fails on a row that belongs in its index. The batch has the table's live columns,
+    /// in order.
     pub fn check(&self, batch: &RecordBatch) -> Result<()> {
         self.0.vector_indexes.iter().filter_map(computed).try_for_each(|computed| computed.check(batch))
     }
 }
 
-/// The expression of an index over one.
+/// The expression of an expression index, or `None` for other indexes.
 pub(crate) fn computed(index: &VectorIndexDef) -> Option<&IndexedExpr> {
     match &index.of {
         Indexed::Computed(computed) => (computed.as_ref() as &dyn Any).downcast_ref(),
@@ -276,7 +277,7 @@ pub(crate) fn computed(index: &VectorIndexDef) -> Option<&IndexedExpr> {
     }
 }
 
-/// The rows of a partial index over a column.
+/// Downcasts a filter to the condition of a partial index on a column.
 pub(crate) fn partial(rows: &dyn RowFilter) -> Option<&IndexedRows> {
     (rows as &dyn Any).downcast_ref()
 }

@@ -13,16 +13,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Keys that are looked up without a thread of their own, if no read can wait for another machine.
+/// The most keys that are looked up inline. This requires that no read can wait for the network.
 const KEYS_AT_ONCE_MAX: usize = 1_000;
 
 impl CollectionScanExec {
-    /// Whether it only looks up so few keys.
+    /// Whether the scan is a lookup of few enough keys to run inline.
     fn finds_few_keys(&self) -> bool {
         self.lookup.as_ref().is_some_and(|lookup| lookup.rows() <= KEYS_AT_ONCE_MAX)
     }
 
-    /// Reads on this thread, and keeps what it finds.
+    /// A reader that runs on the current thread and collects its batches.
     fn reader_inline(&self, query: Arc<dyn Statement>, snapshots: Option<Vec<Arc<Snapshot>>>) -> Reader<'_> {
         Reader {
             left: self.limit().unwrap_or(usize::MAX),
@@ -40,24 +40,25 @@ impl CollectionScanExec {
         }
     }
 
-    /// The rows of a look-up that is over in less time than it takes to set up a stream; nobody sees how it went. `None` if it may take longer.
+    /// Runs a lookup that takes less time than setting up a stream, without recording metrics. Returns `None` if it may
+    /// take longer.
     fn look_up_inline(&self, query: Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
         let Some(snapshots) = at_hand(self, query.as_ref())? else { return Ok(None) };
         self.reader_inline(query, Some(snapshots)).run().map(Some)
     }
 }
 
-/// Longer rows are left to operators that count their memory.
+/// The most bytes that an inline scan returns. Larger results are left to operators that account for their memory.
 const INLINE_BYTES_MAX: usize = 4 << 20;
 
-/// Conditions may take much longer for a row than to read it.
+/// An inline run that takes this long counts as slow. Testing a condition can take much longer than reading the row.
 const TIME_AT_ONCE_MAX: Duration = Duration::from_millis(10);
-/// From here on a scan counts as slow: after some runs that were, or a few that took very long.
+/// The score at which a scan counts as slow. It is reached after several slow runs, or after a few very slow ones.
 const SLOW: u32 = 8;
 
-/// Rows that indexes name which are read without a thread of their own.
+/// The most rows found by indexes that are read inline.
 pub(crate) const FOUND_AT_ONCE_MAX: usize = 4_096;
-/// Runs that do not look for few rows after one has found many.
+/// The number of runs that skip the inline attempt after one run has found too many rows.
 const SKIPS_AFTER_MANY: u32 = 16;
 
 /// The most table partitions whose rows are read without a thread of their own.
@@ -127,14 +128,14 @@ impl CollectionScanExec {
         Ok(Some(found))
     }
 
-    /// What the scan reads, if no read can wait for another machine.
+    /// The snapshots that the scan reads, or `None` if a read could wait for the network.
     pub(super) fn local_shards(&self, query: &dyn Statement) -> Result<Option<Shards>> {
         let snapshots = self.snapshots(query)?;
         let is_local = snapshots.iter().all(|snapshot| snapshot.is_local());
         Ok(is_local.then(|| self.table.shards.iter().copied().zip(snapshots).collect()))
     }
 
-    /// Up to `left` of the rows that an index has named; `None` if they are too long.
+    /// Fetches up to `left` of the rows that an index has found. Returns `None` if they are too large.
     pub(super) fn fetch_inline(
         &self,
         query: Arc<dyn Statement>,
@@ -148,7 +149,7 @@ impl CollectionScanExec {
         Ok((!reader.is_full).then(|| reader.found()))
     }
 
-    /// The rows of a small table, or of a filter for which indexes name a few.
+    /// Scans inline if the table is small, or if indexes find few rows for the filter.
     fn scan_inline(
         &self,
         query: Arc<dyn Statement>,
@@ -156,7 +157,7 @@ impl CollectionScanExec {
         layout: &TableLayout,
         filter: Option<Arc<dyn RowFilter>>,
     ) -> Result<Option<Vec<RecordBatch>>> {
-        // The time for a look would be lost again and again where there are always many rows.
+        // If the scan always finds many rows, every attempt would be wasted time.
         let skips = self.skips.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         if skips.is_ok() {
             return Ok(None);
@@ -172,7 +173,7 @@ impl CollectionScanExec {
         let (mut found, mut rows) = (Vec::new(), 0);
         for (_, snapshot) in shards {
             let (parts, index) = snapshot.scan_parts_by(layout, &request)?;
-            // Rows that were written lately have no index.
+            // Recently written rows have no index yet.
             let count = |part: &ScanPart| part.candidates.as_ref().map_or(part.rows as usize, |it| it.len());
             rows += parts.iter().map(count).sum::<usize>();
             if rows.min(limit) > FOUND_AT_ONCE_MAX {
@@ -191,8 +192,8 @@ impl CollectionScanExec {
         if reader.is_full { has_many() } else { Ok(Some(reader.found())) }
     }
 
-    /// Other sessions of the thread wait meanwhile, and nothing cancels what runs: what takes long again and again goes another way from then on.
-    /// The first run may only have read what was not in memory yet.
+    /// Records the duration of an inline run. Such a run blocks the thread's other sessions and cannot be cancelled, so a scan
+    /// that is repeatedly slow stops running inline. One slow run is not enough, because it may have met a cold cache.
     fn note_time(&self, begun: Instant) {
         let steps = begun.elapsed().as_millis() / TIME_AT_ONCE_MAX.as_millis();
         match u32::try_from(steps).unwrap_or(u32::MAX) {
@@ -206,7 +207,7 @@ impl CollectionScanExec {
     }
 }
 
-/// What a look-up of a few keys reads, if no read can wait for another machine.
+/// The snapshots for a lookup of a few keys. Returns `None` for other scans, or if a read could wait for the network.
 pub(super) fn at_hand(
     scan: &CollectionScanExec,
     query: &dyn Statement,

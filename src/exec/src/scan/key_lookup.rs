@@ -25,40 +25,40 @@ use std::sync::Arc;
 /// More keys than this are cheaper to find by a scan.
 const KEYS_MAX: usize = 10_000;
 
-/// Keys to look up. Unless they are [all](Self::is_all) that it says, the whole predicate is still checked on the rows found.
+/// The keys to look up. Unless they [cover the predicate](Self::is_all), the whole predicate is still checked on the rows found.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyLookup {
-    /// The key's index; `None`: the keys are row ids.
+    /// The unique index, or `None` if the keys are row ids.
     pub(crate) index: Option<IndexId>,
     /// The key's name, for EXPLAIN.
     pub(crate) name: String,
-    /// The values that each of the key's columns may have; a key is one of each.
+    /// The allowed values of each key column. The keys are all combinations of one value per column.
     allowed: Vec<Vec<KeyValue>>,
-    /// Of the key's columns.
+    /// The types of the key's columns.
     types: Vec<DataType>,
-    /// Whether the rows that have the keys are all that the predicate lets through.
+    /// Whether every row that has one of the keys satisfies the predicate.
     is_all: bool,
     /// The keys of this execution that belong to one partition, in place of `allowed`.
     routed: Option<Vec<ArrayRef>>,
 }
 
-/// What a key column may be.
+/// A value, or a set of values, that a key column may have.
 #[derive(Clone, Debug)]
 enum KeyValue {
     Constant(ScalarValue),
     /// Any of these, which are of the column's type.
     AnyOf(ArrayRef),
-    /// Known once the plan runs.
+    /// A parameter, whose value is known when the plan runs.
     Param(ParamReader),
-    /// Worked out once the plan runs: parameters and no columns are in it.
+    /// An expression with parameters and without columns, which is evaluated when the plan runs.
     Computed(Arc<dyn PhysicalExpr>),
-    /// Any item of the list that the other one is.
+    /// Any item of the list that the inner value yields.
     Items(Box<KeyValue>),
-    /// The row ids that the other one names as values of `ctid`, in a table with this number of shards.
+    /// The row ids that the inner value names as values of `ctid`, in a table with this number of shards.
     Places(Box<KeyValue>, i64),
 }
 
-/// How many values a list is taken to have that is not known yet.
+/// The assumed length of a list that is not known yet.
 const LISTED_GUESS: usize = 100;
 
 impl KeyValue {
@@ -73,7 +73,7 @@ impl KeyValue {
         }
     }
 
-    /// As values of a type; NULL is none.
+    /// The values as an array of type `ty`. NULL matches no key.
     fn values(&self, ty: &DataType) -> Result<ArrayRef> {
         let values = match self {
             KeyValue::AnyOf(values) => return Ok(values.clone()),
@@ -104,7 +104,7 @@ impl KeyValue {
         }
     }
 
-    /// How many, or about how many.
+    /// The number of values, which is an estimate for a list that is not known yet.
     fn count(&self) -> usize {
         match self {
             KeyValue::AnyOf(values) => values.len(),
@@ -121,7 +121,7 @@ impl KeyValue {
 }
 
 impl KeyLookup {
-    /// Of a unique index over one column: rows with any of these values.
+    /// A lookup of these values in a unique index on one column.
     pub(crate) fn of_values(index: &Index, values: ArrayRef) -> KeyLookup {
         KeyLookup {
             index: Some(index.id),
@@ -133,13 +133,13 @@ impl KeyLookup {
         }
     }
 
-    /// The look-up of some of these keys, one array for each key column, through the index of a partition.
+    /// A lookup of a subset of the keys, given as one array for each key column, in the index of a partition.
     pub(crate) fn in_partition(&self, index: IndexId, keys: Vec<ArrayRef>) -> KeyLookup {
         let (name, allowed, types) = (self.name.clone(), Vec::new(), Vec::new());
         KeyLookup { index: Some(index), name, allowed, types, is_all: self.is_all, routed: Some(keys) }
     }
 
-    /// The row ids that a predicate lists for the column that has them.
+    /// A lookup of the row ids that a predicate lists for the row id column.
     pub(crate) fn of_row_ids(predicate: &Expr, column: &Field) -> Option<KeyLookup> {
         let (allowed, types) =
             (vec![allowed_values(predicate, column, None)?], vec![column.data_type().clone()]);
@@ -168,12 +168,12 @@ impl KeyLookup {
         KeyLookup { index: None, name: "ctid".to_owned(), allowed, types, is_all: false, routed: None }
     }
 
-    /// How many keys.
+    /// The number of keys.
     pub(crate) fn rows(&self) -> usize {
         self.routed.iter().flatten().next().map_or_else(|| keys_of(&self.allowed), |keys| keys.len())
     }
 
-    /// Whether there are more keys than are worth to be looked up: lists that were not known when it was planned may be long.
+    /// Whether there are too many keys for a lookup to pay off. A list that was unknown during planning may turn out long.
     pub(crate) fn is_too_long(&self) -> bool {
         self.rows() > KEYS_MAX
     }
@@ -186,7 +186,7 @@ impl KeyLookup {
         self.allowed.iter().map(of_column).fold(1, usize::saturating_mul) > KEYS_MAX
     }
 
-    /// Whether the predicate says no more than the keys do: then rows that have them need not be looked at again.
+    /// Whether the keys cover the whole predicate, so that the rows found need no recheck.
     pub(crate) fn is_all(&self) -> bool {
         self.is_all
     }
@@ -196,7 +196,7 @@ impl KeyLookup {
         KeyLookup { is_all: false, ..self.clone() }
     }
 
-    /// The keys as storage wants them: an array a key column; each key once. `None` if there are none: NULL is no key.
+    /// The distinct keys in storage's format, one array for each key column. Returns `None` if there are none; NULL is not a key.
     pub(crate) fn arrays(&self) -> Result<Option<Vec<ArrayRef>>> {
         if self.routed.is_some() {
             return Ok(self.routed.clone());
@@ -262,7 +262,7 @@ pub(crate) fn shards_of_ctid(expr: &Arc<dyn PhysicalExpr>) -> Option<i64> {
     if let ScalarValue::Int64(shards) = without_rows(call.args().last()?).ok()? { shards } else { None }
 }
 
-/// How many keys are made of one value of each column.
+/// The number of combinations of one value per column.
 fn keys_of(allowed: &[Vec<KeyValue>]) -> usize {
     let count = |values: &Vec<KeyValue>| values.iter().map(KeyValue::count).fold(0, usize::saturating_add);
     allowed.iter().map(count).fold(1, usize::saturating_mul)
@@ -276,7 +276,7 @@ pub(crate) fn find(
     state: &dyn Session,
 ) -> Option<KeyLookup> {
     let conjuncts: Vec<&Expr> = filters.iter().flat_map(split_conjunction).collect();
-    // What is worked out may fail, and a condition without columns may be there to forbid it (`$1 <> 0 AND id = 10 / $1`).
+    // A computed key may fail, and a condition without columns may exist to guard it (`$1 <> 0 AND id = 10 / $1`).
     let is_guarded = conjuncts.iter().any(|conjunct| !conjunct.any_column_refs());
     let state = (!is_guarded).then_some(state);
     let mut allowed = Vec::with_capacity(fields.len());
@@ -290,7 +290,7 @@ pub(crate) fn find(
         return None;
     }
     let types: Vec<DataType> = fields.iter().map(|field| field.data_type().clone()).collect();
-    // Of other types equal values may have different keys, or unequal ones be written alike.
+    // For other types, equal values may have different keys, and unequal values the same key.
     let is_all = conjuncts.len() == fields.len() && types.iter().all(DataType::is_integer);
     Some(KeyLookup { index: Some(index.id), name: index.name.clone(), allowed, types, is_all, routed: None })
 }
@@ -341,7 +341,7 @@ fn collect_values(
     }
 }
 
-/// `c = ANY (list)`.
+/// Recognises `c = ANY (list)`.
 fn listed(predicate: &Expr, field: &Field, state: Option<&dyn Session>) -> Option<KeyValue> {
     if let Some((value, members)) = Listed::of_call(predicate) {
         let values = members.values();
@@ -354,7 +354,7 @@ fn listed(predicate: &Expr, field: &Field, state: Option<&dyn Session>) -> Optio
     let list = match Param::of_call(list) {
         Some(param) => fits(param.data_type()).then(|| KeyValue::Param(param.reader()))?,
         None => {
-            // Fails for what reads a column.
+            // This fails if the expression reads a column.
             let list = state?.create_physical_expr(list.clone(), &DFSchema::empty()).ok()?;
             fits(&list.data_type(&Schema::empty()).ok()?).then_some(KeyValue::Computed(list))?
         }
@@ -362,11 +362,11 @@ fn listed(predicate: &Expr, field: &Field, state: Option<&dyn Session>) -> Optio
     Some(KeyValue::Items(Box::new(list)))
 }
 
-/// The type at which a predicate compares a column: its own, or a wider one of whole numbers. `None` if it is not that column.
+/// The type in which a predicate compares a column: its own, or a wider integer type. `None` if `expr` is not that column.
 fn column_type<'a>(expr: &'a Expr, field: &'a Field) -> Option<&'a DataType> {
     match expr {
         Expr::Column(column) if column.name == *field.name() => Some(field.data_type()),
-        // Left on by the planner where the other side is a parameter.
+        // The planner leaves this cast in place if the other side is a parameter.
         Expr::Cast(cast) if widens(field.data_type(), cast.field.data_type()) => {
             column_type(&cast.expr, field).map(|_| cast.field.data_type())
         }
@@ -378,7 +378,7 @@ fn column_type<'a>(expr: &'a Expr, field: &'a Field) -> Option<&'a DataType> {
     }
 }
 
-/// A value that a column is compared with at a type.
+/// Recognises a value with which a column is compared in the type `at`.
 fn constant(expr: &Expr, field: &Field, at: &DataType, state: Option<&dyn Session>) -> Option<KeyValue> {
     if let Some(param) = Param::of_call(expr) {
         return (param.data_type() == at).then(|| KeyValue::Param(param.reader()));
@@ -399,9 +399,10 @@ fn constant(expr: &Expr, field: &Field, at: &DataType, state: Option<&dyn Sessio
     }
 }
 
-/// What parameters make: `$1 + 1`, `lower($1)`. `None` if there is a column in it, or nothing is to be worked out.
+/// Compiles an expression over parameters, such as `$1 + 1` or `lower($1)`. Returns `None` if it reads a column, or if
+/// `state` is `None`, which forbids computed keys.
 fn computed(expr: &Expr, at: &DataType, state: Option<&dyn Session>) -> Option<KeyValue> {
-    // Fails for what reads a column.
+    // This fails if the expression reads a column.
     let expr = state?.create_physical_expr(expr.clone(), &DFSchema::empty()).ok()?;
     (expr.data_type(&Schema::empty()).ok()? == *at).then_some(KeyValue::Computed(expr))
 }

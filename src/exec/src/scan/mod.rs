@@ -75,12 +75,12 @@ pub(crate) struct CollectionScanExec {
     pub(crate) table_columns: Arc<[ScanColumn]>,
     /// Output columns, by position in `table_schema`.
     pub(crate) projection: Arc<[usize]>,
-    /// Over `table_schema`.
+    /// The filter, over `table_schema`.
     pub(crate) predicate: Option<Arc<Predicate>>,
     pub(crate) lookup: Option<Arc<KeyLookup>>,
-    /// The names of what a join above supplies values for, if an index finds these.
+    /// The names of the keys for which a join above supplies values, if an index can find them.
     pub(crate) join_keys: Option<Arc<str>>,
-    /// What a sort above has found so far.
+    /// The bound that a sort above has reached so far.
     pub(crate) sort_bound: Option<SortBound>,
     /// The rows that the operators above need, if not all.
     pub(crate) wanted: Option<Arc<FirstRows>>,
@@ -88,7 +88,7 @@ pub(crate) struct CollectionScanExec {
     wanted_partners: Option<Arc<FirstRows>>,
     /// The rows that the operators above need, if they are the first by a rank.
     ranking: Option<Arc<Ranking>>,
-    /// The rows that come first, by an index, once a partition has looked.
+    /// The first rows in the order of an index, once a partition has searched for them.
     first: FirstFound,
     /// The rows that come first after an offset, in the copy of the scan that one execution runs.
     page: Option<Arc<Found>>,

@@ -377,7 +377,7 @@ impl Reader<'_> {
         Ok(Flow::GoOn)
     }
 
-    /// Sends the rows that the sort above wants, if an index has them in its order. Whether it does.
+    /// Sends the rows that the sort above needs, if an index provides them in that order. Returns whether it did.
     fn read_first(
         &mut self,
         shards: &[(ShardId, Arc<Snapshot>)],
@@ -422,7 +422,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The scan's own condition with a bound.
+    /// The scan's own condition combined with the bound of a sort.
     fn with_bound(&self, bound: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn RowFilter>> {
         let (schema, columns) = (&self.scan.table_schema, &self.scan.table_columns);
         let own = self.scan.predicate.iter().map(|predicate| predicate.expr().clone());
@@ -430,7 +430,7 @@ impl Reader<'_> {
         Predicate::new(all, schema, columns).map_err(from_datafusion)?.prepare(self.query.as_ref())
     }
 
-    /// Looks again which parts are left to read, once the sort above has found more.
+    /// Prunes the remaining parts again after the sort above has tightened its bound.
     fn tighten(
         &self,
         tighter: &mut Option<Tighter>,
@@ -480,7 +480,7 @@ impl Reader<'_> {
                 }
             };
             if lookup.rows() > 1 {
-                // Both zeros, for one, are the same key.
+                // Different values can be the same key, for example 0 and -0.
                 found.sort_unstable_by_key(|(row, _)| *row);
                 found.dedup_by_key(|(row, _)| *row);
             }
@@ -503,7 +503,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Sends at most what the limit still allows.
+    /// Sends as many of the rows as the limit still allows.
     fn send(&mut self, columns: Vec<ArrayRef>, rows: usize) -> Result<Flow> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         Ok(self.send_batch(RecordBatch::try_new_with_options(self.scan.schema(), columns, &options)?))
@@ -535,7 +535,7 @@ impl Reader<'_> {
         if self.left == 0 { Flow::Stop } else { Flow::GoOn }
     }
 
-    /// What storage is asked for, in output order.
+    /// The columns to request from storage, in output order.
     pub(super) fn stored_columns(&self) -> Vec<ColumnId> {
         self.scan.stored_columns()
     }
@@ -559,7 +559,7 @@ impl CollectionScanExec {
         self.outputs().filter_map(stored).collect()
     }
 
-    /// Output columns from what storage gave and where the rows are.
+    /// Builds the output columns from the stored columns and the rows' shard and ids.
     pub(super) fn output_columns(
         &self,
         stored: &RecordBatch,

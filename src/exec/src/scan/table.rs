@@ -37,7 +37,7 @@ pub const TABLE_COLUMN: &str = "__quiver_table";
 pub struct CollectionTable {
     /// The catalog's description at planning time.
     pub table: Arc<Table>,
-    /// Whether the two hidden columns follow the live ones: for the target of UPDATE and DELETE.
+    /// Whether the hidden shard and row columns follow the live columns. The target of UPDATE and DELETE needs them.
     pub with_row_refs: bool,
     schema: SchemaRef,
     columns: Vec<ScanColumn>,
@@ -49,7 +49,7 @@ impl CollectionTable {
         CollectionTable::with_hidden_columns(table, false, with_row_refs)
     }
 
-    /// A provider for a table that a query names, and of which it may therefore ask for `tableoid`.
+    /// A provider for a table that a query names, so that the query may read its `tableoid`.
     pub fn in_query(table: Arc<Table>, with_row_refs: bool) -> Arc<CollectionTable> {
         let with_table = table.is_partitioned();
         CollectionTable::with_hidden_columns(table, with_table, with_row_refs)
@@ -68,8 +68,8 @@ impl CollectionTable {
         let mut fields = Vec::new();
         let mut columns = Vec::new();
         for column in table.columns.iter().filter(|column| !column.dropped) {
-            // NOT NULL is not said here: DataFusion would keep it where an outer join or a scalar subquery without rows
-            // makes NULLs of the column.
+            // The field is nullable even for a NOT NULL column. DataFusion would keep the flag where an outer join or a
+            // scalar subquery without rows produces NULLs in the column.
             fields.push(stored_field(column.ty.field(&column.name, true), column.id));
             columns.push(ScanColumn::Stored(column.id));
         }
@@ -103,7 +103,7 @@ impl CollectionTable {
     }
 
     fn key_lookup(&self, filters: &[Expr], state: &dyn Session) -> Option<KeyLookup> {
-        // Others have keys that no column has, or some rows alone.
+        // Other unique indexes have keys that are not plain columns, or cover only some rows.
         let unique = self.table.indexes.iter().filter(|index| index.is_strict_key());
         let field_of = |id: ColumnId| {
             let at = self.columns.iter().position(|column| *column == ScanColumn::Stored(id))?;
@@ -145,8 +145,8 @@ impl TableProvider for CollectionTable {
             .collect())
     }
 
-    // As `async_trait` writes it, but without a future that holds `filters`: to show that such a one can be sent, the compiler looks through all kinds of
-    // expressions and plans, again for each method (apache/datafusion#24325).
+    // This is the signature that `async_trait` generates, but without a future that holds `filters`. To prove such a future
+    // `Send`, the compiler checks all kinds of expressions and plans, again for each method (apache/datafusion#24325).
     fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
         &'life0 self,
         state: &'life1 dyn Session,
@@ -166,7 +166,7 @@ impl TableProvider for CollectionTable {
 }
 
 impl CollectionTable {
-    /// Estimates the rows that a scan reads. `counts_passing`: also those that pass the predicate.
+    /// Estimates the rows that a scan reads and, if `counts_passing` is set, the rows that pass the predicate.
     fn estimate(
         &self,
         statement: &dyn Statement,
@@ -306,7 +306,7 @@ impl CollectionTable {
     }
 }
 
-/// What planning expects of a scan.
+/// The planner's estimate for a scan.
 struct Estimate {
     rows: u64,
     passing: Option<u64>,
@@ -314,11 +314,11 @@ struct Estimate {
     tables: Vec<Arc<Table>>,
 }
 
-/// About how many rows pass, if indexes know; what fails does so when the query runs.
+/// Estimates from indexes how many rows pass the predicate. Errors are ignored here, and surface when the query runs.
 fn passing_rows(statement: &dyn Statement, table: &Arc<Table>, predicate: &Predicate) -> Option<u64> {
     let (filter, layout) = (predicate.prepare(statement).ok()?, statement.layout(table));
     let snapshots = statement.unrecorded_snapshots(table).ok()?;
-    // A plan does not wait for another machine.
+    // Planning must not wait for the network.
     if !snapshots.iter().all(|snapshot| snapshot.is_local()) {
         return None;
     }
@@ -333,7 +333,7 @@ pub(crate) fn unique_column(scan: &TableScan, name: &str) -> Option<bool> {
     unique_key(table, column.id).map(|_| column.not_null)
 }
 
-/// Storage can evaluate what depends on one row only and gives one answer for it.
+/// Whether storage can evaluate a filter, which requires that it is deterministic and depends on one row only.
 fn can_push(filter: &Expr) -> bool {
     let has_subquery = filter.exists(|expr| {
         Ok(matches!(

@@ -55,7 +55,7 @@ pub(crate) struct Predicate {
     narrow: Narrow,
     unknowns: Unknowns,
     dependence: Dependence,
-    /// Made once, unless it has to wait for the value of a scalar subquery or a parameter.
+    /// The filter, built once. It is `None` if the predicate needs the value of a scalar subquery or a parameter.
     prepared: Option<Arc<ExprFilter>>,
 }
 
@@ -85,12 +85,12 @@ impl Predicate {
         &self.expr
     }
 
-    /// The filter, unless it waits for a value.
+    /// The filter, unless it needs a value that is only known at run time.
     pub(crate) fn known(&self) -> Option<&dyn RowFilter> {
         self.prepared.as_deref().map(|prepared| prepared as _)
     }
 
-    /// The names of the table's indexes that rows may be found by; of none while a value is not known.
+    /// The names of the table's indexes that can serve the predicate. The list is empty while a value is unknown.
     pub(crate) fn indexes<'a>(&self, table: &'a Table, layout: &TableLayout) -> Vec<&'a str> {
         let Some(prepared) = &self.prepared else { return Vec::new() };
         let on_value = |it: &ComputedColumn| prepared.constraints_on(it.of.as_ref(), it.def.id);
@@ -123,7 +123,7 @@ impl Predicate {
         table.indexes.iter().filter(serves).map(|index| index.name.as_str()).collect()
     }
 
-    /// What storage evaluates for a statement. Scalar subqueries must have run.
+    /// The filter that storage evaluates for a statement. Scalar subqueries must have run.
     pub(crate) fn prepare(&self, statement: &dyn Statement) -> Result<Arc<dyn RowFilter>> {
         Ok(self.filter(statement)?)
     }
@@ -171,7 +171,7 @@ impl fmt::Display for Predicate {
 struct Narrow {
     columns: Arc<[ColumnId]>,
     schema: SchemaRef,
-    /// Over `schema`.
+    /// The predicate, over `schema`.
     predicate: Arc<dyn PhysicalExpr>,
     /// Whether some conditions must not see the rows that earlier ones reject.
     is_fenced: bool,
@@ -195,12 +195,12 @@ impl Narrow {
     }
 }
 
-/// A conjunction over a table's stored columns. What can be known of it is found out when it is asked for: a filter whose rows are
-/// remembered needs no more than its name.
+/// A conjunction over a table's stored columns. It is analysed lazily, because a filter whose matching rows are cached
+/// needs only its cache key.
 #[derive(Debug)]
 pub(crate) struct ExprFilter {
     of: Narrow,
-    /// What its functions look at beside the rows.
+    /// A fingerprint of the session state that the filter's functions read.
     seen: Option<String>,
     volatile: bool,
     pruning: OnceLock<Option<Arc<PruningPredicate>>>,
@@ -210,7 +210,8 @@ pub(crate) struct ExprFilter {
     over_fields: OnceLock<Option<FieldFilter>>,
     /// The filter as query nodes receive it, if they can evaluate it.
     pub(crate) encoded: OnceLock<Option<Vec<u8>>>,
-    /// A condition has failed on a row that one before it might have left out.
+    /// Whether conjuncts are evaluated with short-circuiting. It is set from the start for a fenced predicate, and otherwise
+    /// once a conjunct fails on a row that an earlier one might have rejected.
     in_turn: AtomicBool,
 }
 
@@ -260,7 +261,7 @@ impl ExprFilter {
     }
 
     fn understood(&self) -> &Constraints {
-        // Without constraints all rows are looked at.
+        // Without constraints, every row is tested.
         self.constraints.get_or_init(|| match self.volatile {
             true => Constraints::default(),
             false => index_conditions::of(self.for_indexes(), &self.of.schema, &self.of.columns)
@@ -277,7 +278,7 @@ impl ExprFilter {
     }
 }
 
-/// The column by which an index has the values of an expression, whose own column `i` is `ids[i]`.
+/// The column under which an index stores the values of an expression. The expression's column `i` is `ids[i]`.
 pub(crate) fn indexed_column(
     expr: &Arc<dyn PhysicalExpr>,
     layout: &TableLayout,
@@ -316,7 +317,7 @@ pub(crate) fn is_computed_for_all_rows(
     layout.computed.iter().filter(is_complete).filter_map(key).any(|key| same(&key, expr))
 }
 
-/// The predicate with column `used[i]` as column `i`.
+/// Rewrites the predicate so that column `used[i]` becomes column `i`.
 pub(crate) fn renumber(predicate: Arc<dyn PhysicalExpr>, used: &[usize]) -> DfResult<Arc<dyn PhysicalExpr>> {
     shifted(&predicate, |at| used.binary_search(&at).unwrap_or_default())
 }
@@ -344,7 +345,7 @@ impl RowFilter for ExprFilter {
         let named = Statistics { stats, schema: &self.of.schema, columns: &self.of.columns };
         let pruned = self.pruning().and_then(|pruning| pruning.prune(&named).ok());
         let mut may_match = pruned.unwrap_or_else(|| vec![true; stats.containers()]);
-        // DataFusion looks at short lists only.
+        // DataFusion prunes by short lists only.
         for (value, members) in split_conjunction(&self.of.predicate).into_iter().filter_map(Listed::of) {
             let column = value.downcast_ref::<Column>().and_then(|it| self.of.columns.get(it.index()));
             let bounds = column.and_then(|column| stats.min(*column).zip(stats.max(*column)));
@@ -408,7 +409,7 @@ impl RowFilter for ExprFilter {
     }
 }
 
-/// Which rows of a batch satisfy a predicate. A bare NULL, which has no type, is none of them.
+/// Which rows of a batch satisfy a predicate. An untyped NULL passes no row.
 pub(crate) fn passes(predicate: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> DfResult<BooleanArray> {
     if let Some(passes) = compared(predicate, batch) {
         return Ok(BooleanArray::new(BooleanBuffer::collect_bool(1, |_| passes), None));
@@ -441,7 +442,7 @@ fn passes_in_turn(predicate: &Arc<dyn PhysicalExpr>, mut batch: RecordBatch) -> 
     Ok(BooleanArray::new(all.finish(), None))
 }
 
-/// Storage's statistics, by name instead of by id.
+/// Adapts storage's statistics so that columns are found by name instead of by id.
 struct Statistics<'a> {
     stats: &'a dyn ColumnStats,
     schema: &'a Schema,

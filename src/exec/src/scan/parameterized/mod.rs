@@ -29,9 +29,9 @@ pub(crate) const SEARCH_COST: usize = 40;
 /// The cost of following an index entry to its row.
 pub(crate) const ENTRY_COST: usize = 10;
 
-/// The rows of the first fetch, which shows how long rows are.
+/// The number of rows in the first fetch, which measures the size of a row.
 const FIRST_ROWS: usize = 128;
-/// The approximate size of later fetches, with the outer row that stands beside each row.
+/// The approximate size of later fetches, including the outer row that is paired with each row.
 const FETCH_BYTES: usize = 4 << 20;
 
 /// A scan that is open for the outer rows of one execution. Its methods block.
@@ -94,7 +94,7 @@ pub(crate) struct Candidates {
 }
 
 impl ParameterizedScan {
-    /// Scalar subqueries must have run.
+    /// Opens the scan. Scalar subqueries must have run.
     pub(crate) fn open(
         scan: &CollectionScanExec,
         statement: Arc<dyn Statement>,
@@ -116,13 +116,13 @@ impl ParameterizedScan {
         })
     }
 
-    /// Lets the scan's metrics count the work.
+    /// Enables counting in the scan's metrics.
     pub(crate) fn measure(&mut self) {
         let metric = || MetricBuilder::new(&self.scan.metrics);
         self.counts = Some([metric().counter("rows_by_index", 0), metric().output_rows(0)]);
     }
 
-    /// Whether no read can wait for another machine.
+    /// Whether all data is local, so that no read can wait for the network.
     pub(crate) fn is_local(&self) -> bool {
         self.partitions.is_none() && self.shards.iter().all(|shard| shard.probe.snapshot().is_local())
     }
