@@ -1,5 +1,5 @@
-//! One connection's state: who it is, its settings, its transaction, its prepared statements and portals. The life of a
-//! connection is in `serve`, of a query string in `simple`, of a message of the extended protocol in `extended`; both meet in `run`.
+//! The state of one connection: its identity, settings, transaction, prepared statements and portals. `serve` runs the message
+//! loop, `simple` handles query strings and `extended` handles the extended protocol; both execute statements through `run`.
 
 mod admission;
 mod busy_poll;
@@ -62,8 +62,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transaction::Transaction;
 
-/// How old the catalog may be by which a follower checks privileges, whatever the consistency level. A follower that is cut off from the
-/// leader for longer stops answering, because it may have missed a REVOKE.
+/// The maximum staleness of the catalog that a follower checks privileges against, at any consistency level. A follower that is
+/// cut off from the leader for longer stops answering, because it may have missed a REVOKE.
 const PRIVILEGES_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// What all sessions of a server share.
@@ -71,17 +71,17 @@ const PRIVILEGES_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(3
 pub(crate) struct Shared {
     /// The node.
     pub cluster: Arc<Cluster>,
-    /// What sessions with quotas use, and the engines that all sessions plan and run with.
+    /// The usage of sessions that have quotas, and the engines that all sessions plan and execute with.
     pub accounts: Accounts,
     /// All sessions.
     pub backends: Arc<Backends>,
     /// Counters.
     pub metrics: Arc<SqlMetrics>,
-    /// Set when the server stops: sessions end when what they run has ended.
+    /// Cancelled at shutdown: each session ends once its current work has finished.
     pub shutdown: CancellationToken,
-    /// How many the server may use.
+    /// The number of CPUs that the server may use.
     pub processors: usize,
-    /// Who got a message last.
+    /// The session that most recently received a message.
     pub talker: Talker,
 }
 
@@ -90,7 +90,7 @@ pub(crate) struct Shared {
 pub(crate) struct Session {
     shared: Arc<Shared>,
     info: Arc<SessionInfo>,
-    /// Keeps the session on the list.
+    /// Keeps the session in the registry.
     _registered: Registered,
     settings: Settings,
     transaction: Transaction,
@@ -98,27 +98,27 @@ pub(crate) struct Session {
     portals: HashMap<String, Box<Portal>>,
     notices: Vec<Notice>,
     described: Described,
-    /// What the client was last told, in the order of the reported settings.
+    /// The values of the reported settings as last sent to the client, in the order of those settings.
     told: Vec<String>,
     told_version: u64,
     /// An error happened in the extended protocol: messages are skipped until Sync.
     skip_until_sync: bool,
     busy_poll: BusyPoll,
-    /// When the message came that is answered now, or the last statement in it ended.
+    /// When the current message arrived, or when its previous statement ended.
     since: std::time::Instant,
     logging: Logging,
-    /// The statement that runs, if it is counted, and by what that is decided.
+    /// The running statement if pg_stat_statements tracks it, and the settings that decide this.
     running: Option<Run>,
     tracking: Tracking,
-    /// On a node that follows, until it leads.
+    /// Set on a follower, until the node becomes the leader.
     follower: Option<Follower>,
     /// On the leader, the node that the client has reached, if that may withhold vectors.
     gateway: Option<Arc<quiver_cluster::GatewayLink>>,
-    /// What it has read or written: nothing older is read from then on.
+    /// The newest snapshot that the session has read or written. It never reads an older one afterwards.
     seen: Cut,
-    /// Whatever its level, the statement has to ask the leader anew.
+    /// Makes the statement request a fresh snapshot from the leader, at any consistency level.
     reads_newest: bool,
-    /// The Bind message of the portal that runs, on such a node.
+    /// On a follower, the Bind message of the running portal.
     executing: Option<Bytes>,
     quotas: SessionQuotas,
     /// Statements of the current message that were counted against the quotas.
@@ -169,12 +169,12 @@ impl Session {
         }
     }
 
-    /// A watch over a statement that begins now.
+    /// Creates the cancellation flag and deadline for a statement that starts now.
     fn watch(&self) -> Watch {
         Watch { deadline: self.deadline(), ..Watch::default() }
     }
 
-    /// What its transactions read on a node that follows.
+    /// The freshness that the session's transactions require on a follower.
     fn reads(&self) -> Reads {
         if self.follower.is_none() {
             return Reads::STRONG;
@@ -201,7 +201,7 @@ impl Session {
         Reads { consistency, seen: self.seen.max(told), since: Some(self.since) }
     }
 
-    /// When a statement is to end that begins or goes on now.
+    /// The `statement_timeout` deadline for a statement that starts or resumes now.
     fn deadline(&self) -> Option<Instant> {
         let timeout = self.settings.timeout("statement_timeout")?;
         Instant::now().checked_add(timeout)
@@ -226,7 +226,7 @@ impl Session {
         self.tell_settings(conn);
     }
 
-    /// ParameterStatus for every reported setting that has changed.
+    /// Sends ParameterStatus for every reported setting that has changed.
     fn tell_settings(&mut self, conn: &mut Connection) {
         let version = self.settings.version();
         if version == self.told_version {
@@ -256,7 +256,8 @@ impl Session {
             if name == "application_name" {
                 self.info.set_application_name(&value);
             }
-            // libpq would take a node that follows for one that does not write. Left to ask, it asks what it wants to know.
+            // With `in_hot_standby` on, libpq would treat a follower as read-only. Without the parameter, it queries the server
+            // for the property it needs.
             if name != "in_hot_standby" || value == "off" {
                 backend::parameter_status(&mut conn.output.buffer, name, &value);
             }
@@ -267,7 +268,7 @@ impl Session {
         }
     }
 
-    /// Counts an error and writes it.
+    /// Counts an error in the metrics and writes it to the client.
     fn tell_error(&mut self, conn: &mut Connection, error: &Error, fatal: bool) {
         let overtaken = self.as_overtaken(error);
         let error = overtaken.as_ref().unwrap_or(error);
@@ -279,7 +280,7 @@ impl Session {
     }
 }
 
-/// An error's position in a statement as a position in the query string that the statement stands in.
+/// Converts an error's position within a statement to a position within the whole query string.
 fn in_query(error: Error, query: &str, offset: usize) -> Error {
     match (error.position(), query.get(..offset)) {
         (Some(position), Some(before)) => {
@@ -290,5 +291,5 @@ fn in_query(error: Error, query: &str, offset: usize) -> Error {
     }
 }
 
-/// The result of [`Session`] methods that may end the connection: the error has been told to the client.
+/// The result of [`Session`] methods that may end the connection. The error has been reported to the client.
 type Flow = Result<()>;

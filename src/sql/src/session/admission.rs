@@ -1,4 +1,4 @@
-//! Holds a session to its quotas: reads them again when the catalog has changed, and counts statements before they are parsed or run.
+//! Enforces a session's quotas: reloads them when the catalog changes, and counts statements before they are parsed or run.
 
 use super::Session;
 use super::guard::guarded;
@@ -36,7 +36,7 @@ fn is_exempt(text: &str) -> bool {
 }
 
 impl Session {
-    /// A message has arrived: a quota that was changed applies from here on.
+    /// Called when a message arrives, so that a changed quota applies from that message on.
     #[inline]
     pub(super) fn follow_quotas(&mut self) -> Result<()> {
         self.counted_statements = 0;
@@ -72,7 +72,8 @@ impl Session {
         Ok(())
     }
 
-    /// Counts the first statement of a text; 53400 past a quota. Only sessions that have a quota of statements need to call it.
+    /// Counts the first statement of `text`, and fails with 53400 if that exceeds a quota. Only sessions with a statement quota
+    /// need to call this.
     pub(super) async fn count_statement(&mut self, text: &str) -> Result<()> {
         // In a failed transaction the statement is refused anyway, with the error that tells its client to roll back.
         if self.transaction.failed || is_exempt(text) {
@@ -86,7 +87,7 @@ impl Session {
         Ok(())
     }
 
-    /// The message goes to the leader, which counts its statements in place of this node.
+    /// Refunds the statements of a message that is forwarded, because the leader counts them instead.
     pub(super) fn uncount_statements(&mut self) {
         (0..std::mem::take(&mut self.counted_statements)).for_each(|_| self.quotas.give_back_statement());
     }

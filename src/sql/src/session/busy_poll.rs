@@ -1,59 +1,59 @@
-//! When a session asks its socket again and again for a moment before it sleeps. To wake a processor that sleeps takes a virtual
-//! machine 30 to 100 µs, more than a small statement; a client that sends one after the other is spared one of the two wake-ups of
-//! each. Knows no sockets.
+//! Decides when a session busy-polls its socket briefly before sleeping. Waking an idle CPU takes 30 to 100 µs on a virtual
+//! machine, longer than a small statement. For a client that sends statements back to back, polling saves one of the two wake-ups
+//! per statement. This module does no I/O.
 
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::{Duration, Instant};
 
-/// What took longer gains little by it, and its processor time would be spent where there is work.
+/// No polling follows a longer statement: it would gain little, and take CPU time from useful work.
 const STATEMENT_MAX: Duration = Duration::from_millis(1);
-/// So many messages of nobody else make a session the only one that talks.
+/// A session counts as the only active one after this many messages with none for another session.
 const ALONE_MIN: u32 = 16;
-/// More than these are not counted.
+/// The cap on that message count.
 const ALONE_MAX: u32 = 64;
-/// So many of them somebody else's word takes away: who says something now and then changes little.
+/// The amount that another session's message subtracts from the count, so that an occasional message has little effect.
 const ALONE_LOST: u32 = 8;
-/// So many in a row since somebody else spoke show that he has finished: what he asked for needs the processor meanwhile.
+/// After another session's message, this many consecutive messages show that it has finished. Until then it needs the CPU.
 const ROW_MIN: u32 = 3;
-/// At least so often a session waits as usual, so that whatever else is on its thread gets its turn.
+/// A session waits normally at least this often, so that other tasks on its thread can run.
 const WITHOUT_WAIT_MAX: Duration = Duration::from_millis(5);
-/// After many polls in vain the next one is this power of two of messages away.
+/// Caps the backoff after failed polls: at most 2 to this power messages pass before the next poll.
 const IN_VAIN_MAX: u32 = 10;
 
-/// Who of a server's sessions got a message last.
+/// The process ID of the session that most recently received a message.
 #[derive(Debug, Default)]
 pub(crate) struct Talker(AtomicI32);
 
 impl Talker {
-    /// Whether it was the same session as the last time.
+    /// Records a message for session `pid`, and returns whether the previous message was also for that session.
     fn speak(&self, pid: i32) -> bool {
-        // A look first: a lone session need not own the cache line anew.
+        // Read first, so that a lone session need not take exclusive ownership of the cache line.
         self.is(pid) || self.0.swap(pid, Ordering::Relaxed) == pid
     }
 
-    /// Whether nobody has spoken since this session.
+    /// Whether session `pid` received the most recent message.
     pub(super) fn is(&self, pid: i32) -> bool {
         self.0.load(Ordering::Relaxed) == pid
     }
 }
 
-/// What a session has learned of its client.
+/// A session's observations of its client's message pattern.
 #[derive(Debug)]
 pub(super) struct BusyPoll {
-    /// Whether there is a processor for the client beside the one that polls.
+    /// Whether there is a CPU for the client besides the polling one.
     is_possible: bool,
-    /// When the message came that is answered now, and when one was waited for as usual.
+    /// When the current message arrived, and when a message last arrived after a normal wait.
     heard: Instant,
     waited: Instant,
     alone: u32,
     row: u32,
     in_vain: u32,
-    /// Messages that are waited for as usual, because polls were in vain.
+    /// The number of messages to wait for normally, as backoff after failed polls.
     skip: u32,
 }
 
 impl BusyPoll {
-    /// For a new session. `processors`: how many the server may use.
+    /// Creates the state for a new session. `processors` is the number of CPUs that the server may use.
     pub(super) fn new(processors: usize, now: Instant) -> BusyPoll {
         BusyPoll {
             is_possible: processors > 1,
@@ -80,7 +80,7 @@ impl BusyPoll {
         is_apt
     }
 
-    /// A poll has ended.
+    /// Records whether a poll found a message, and adjusts the backoff.
     pub(super) fn polled(&mut self, found: bool) {
         if found {
             self.in_vain = self.in_vain.saturating_sub(1);
@@ -90,7 +90,7 @@ impl BusyPoll {
         }
     }
 
-    /// A message has come; `waited`: as usual, and not by a poll.
+    /// Records the arrival of a message. `waited` is true if it came after a normal wait instead of a poll.
     pub(super) fn heard(&mut self, talker: &Talker, pid: i32, now: Instant, waited: bool) {
         self.heard = now;
         if waited {
@@ -112,7 +112,7 @@ mod tests {
 
     const SHORT: Duration = Duration::from_micros(20);
 
-    /// A session to whom this client has talked alone for long.
+    /// Returns the state of a session that has long been the only active one.
     fn alone(talker: &Talker, now: Instant) -> BusyPoll {
         let mut poll = BusyPoll::new(2, now);
         for _ in 0..=ALONE_MIN {

@@ -1,7 +1,9 @@
-//! A session on its way between the node that its client has reached and the leader: all that it is goes along, so that it can go on there.
+//! Transfers a session's state between the node that the client is connected to and the leader, so that the session can continue
+//! on either.
 //!
-//! `CARRIED` messages have it as JSON. To the leader one goes before the first message that belongs there; from there one comes before each
-//! ReadyForQuery at which the session may go back. They have only what has changed, and none goes to the leader if nothing has.
+//! `CARRIED` messages hold the state as JSON. One is sent to the leader before the first forwarded message, and the leader sends
+//! one before each ReadyForQuery at which the session may return. They contain only changes, and none is sent to the leader if
+//! nothing has changed.
 
 use super::Session;
 use super::transaction::Block;
@@ -15,39 +17,40 @@ use quiver_wire::connection::Connection;
 use quiver_wire::frontend::Message;
 use serde::{Deserialize, Serialize};
 
-/// The name under which a statement that only a portal still has is prepared for a moment. No client can send it.
+/// The temporary name for preparing a statement that only a portal still refers to. No client can send this name.
 const NAMELESS: &str = "\0";
 
-/// A session.
+/// The transferred state of a session.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Carried {
     /// The settings, if the other node has different ones.
     pub(super) settings: Option<CarriedSettings>,
     /// The transaction that is open.
     pub(super) block: Option<CarriedBlock>,
-    /// Prepared statements that are new there, and names that mean none any more.
+    /// Prepared statements that are new to the other node, and (with `None`) names that were deallocated.
     pub(super) prepared: Vec<(String, Option<Announced>)>,
-    /// An entry for each Bind message that follows, whose client has been answered: its statement, if that was closed or replaced since.
+    /// One entry for each following Bind message, which the client already has a response to. It holds the statement if that was
+    /// closed or replaced since.
     pub(super) binds: Vec<Option<Announced>>,
-    /// Messages that had been handled on the leader.
+    /// The number of messages that the leader had handled.
     pub(super) handled: u64,
-    /// What the session has seen: a version of the catalog, a timestamp.
+    /// The newest catalog version and timestamp that the session has seen.
     pub(super) seen: (u64, u64),
 }
 
 /// A transaction that has written nothing.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct CarriedBlock {
-    /// BEGIN has opened it. Otherwise it ends with its pipeline.
+    /// Whether BEGIN opened the transaction. Otherwise it ends with its pipeline.
     pub(super) is_explicit: bool,
     pub(super) savepoints: Vec<String>,
     pub(super) queried: bool,
-    /// now()
+    /// The transaction's start time, which `now()` returns.
     pub(super) begun_us: i64,
 }
 
 impl Session {
-    /// On the leader: goes on with a session of another node.
+    /// On the leader, resumes a session that another node has forwarded.
     pub(super) async fn take_over(&mut self, conn: &mut Connection, carried: &[u8]) -> Result<()> {
         let carried = Carried::decode(carried)?;
         self.info.begin_statement();
@@ -85,7 +88,7 @@ impl Session {
         Ok(())
     }
 
-    /// On the leader: the session as it may go back, unless it has something here that it cannot take along.
+    /// On the leader, encodes the session for its return, or returns `None` if it holds state that cannot be transferred.
     pub(super) fn give_back(&mut self, conn: &Connection) -> Result<Option<Vec<u8>>> {
         let holds = self.transaction.block != Block::None
             || self.skip_until_sync
@@ -109,7 +112,7 @@ impl Session {
         encode(&carried).map(Some)
     }
 
-    /// What another session has to set to see all that this one has seen.
+    /// The token that another session must set to see everything that this session has seen.
     pub(super) fn token(&self) -> String {
         let in_transaction = self.transaction.txn.as_deref().map(Txn::last_cut).unwrap_or_default();
         let seen = match self.follower {
@@ -119,7 +122,7 @@ impl Session {
         seen.to_token()
     }
 
-    /// Goes on with settings that the client has been told.
+    /// Applies transferred settings without reporting them, because the client already has them.
     pub(super) fn adopt(&mut self, conn: &mut Connection, settings: Option<CarriedSettings>) {
         let Some(settings) = settings else { return };
         self.settings.take_over(settings);
@@ -128,7 +131,7 @@ impl Session {
         conn.output.buffer.truncate(told);
     }
 
-    /// Prepares a statement here that was prepared on the other node, when it is first asked for.
+    /// Prepares a statement that was prepared on the other node, on its first use here.
     pub(super) async fn prepare_announced(&mut self, conn: &mut Connection, name: &str) -> Result<()> {
         let Some(announced) = self.statements.take_announced(name) else { return Ok(()) };
         let answered = conn.output.buffer.len();
@@ -140,14 +143,14 @@ impl Session {
 }
 
 impl Carried {
-    /// From a message's body.
+    /// Decodes the state from a message body.
     pub(super) fn decode(body: &[u8]) -> Result<Carried> {
         serde_json::from_slice(body).map_err(|cause| {
             Error::internal("could not decode the session state forwarded by another node").with_source(cause)
         })
     }
 
-    /// Whether the leader's session can go on as it is.
+    /// Whether the leader's session can continue without an update.
     pub(super) fn is_empty(&self) -> bool {
         self.settings.is_none() && self.block.is_none() && self.prepared.is_empty() && self.binds.is_empty()
     }
@@ -157,7 +160,7 @@ impl Carried {
     }
 }
 
-/// As a message's body.
+/// Encodes the state as a message body.
 pub(super) fn encode(carried: &Carried) -> Result<Vec<u8>> {
     serde_json::to_vec(carried).map_err(|cause| {
         Error::internal("could not encode the session state for another node").with_source(cause)

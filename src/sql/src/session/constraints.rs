@@ -1,4 +1,4 @@
-//! SET CONSTRAINTS, and what is left to be checked when a transaction ends.
+//! SET CONSTRAINTS, and the deferred checks at the end of a transaction.
 
 use super::Session;
 use super::guard::{Watch, guarded};
@@ -22,7 +22,7 @@ impl Session {
         checked.map_err(|error| without_hidden_values(&ctx, error))
     }
 
-    /// Runs the checks and triggers that were left for the end of the transaction. It is rolled back if one is violated.
+    /// Runs the deferred checks and triggers. A violation rolls the transaction back.
     pub(super) async fn check_deferred(&mut self, conn: &mut Connection) -> Result<()> {
         if self.transaction.txn.as_ref().is_none_or(|txn| {
             !self.transaction.pending.has_deferred() && txn.tables_with_deferred_keys().next().is_none()

@@ -1,4 +1,4 @@
-//! Statements of the session itself: transactions, settings, prepared statements, cursors.
+//! Runs session commands: those for transactions, settings, prepared statements and cursors.
 
 use super::Session;
 use super::extended::already_open;
@@ -18,23 +18,23 @@ use quiver_settings::SetScope;
 use quiver_wire::connection::Connection;
 use std::sync::Arc;
 
-/// What a command gave.
+/// The result of a session command.
 enum Reply {
-    /// A tag.
+    /// Only a command tag.
     Tag(String),
-    /// Rows that are all there, and the tag.
+    /// Materialized rows and the command tag.
     Rows(SchemaRef, Vec<RecordBatch>, Tag),
-    /// FETCH and MOVE forward: rows go from the cursor to the client as they come.
+    /// Forward FETCH or MOVE, which streams from the cursor.
     Stream { name: String, count: u64, moves: bool },
-    /// EXECUTE: what the prepared statement gave.
+    /// The result of the prepared statement that EXECUTE ran.
     Executed(Executed),
 }
 
-/// Rows of a cursor that are read and sent at once.
+/// The number of cursor rows that are read and sent in one batch.
 const PIECE_ROWS: u64 = 8_192;
 
 impl Session {
-    /// Runs a statement of the session and sends its result.
+    /// Runs a session command and sends its result.
     pub(super) async fn run_command(
         &mut self,
         conn: &mut Connection,
@@ -71,7 +71,7 @@ impl Session {
         }
     }
 
-    /// FETCH and MOVE forward: in pieces, so that neither side holds all of it.
+    /// Runs a forward FETCH or MOVE in batches, so that neither side holds the whole result.
     async fn stream_cursor(
         &mut self,
         conn: &mut Connection,
@@ -248,7 +248,7 @@ impl Session {
         Ok(Reply::Tag(tag.to_owned()))
     }
 
-    /// AND CHAIN: the next transaction is like the last.
+    /// For AND CHAIN, returns the current transaction's modes, which the next transaction inherits.
     fn chained_modes(
         &self,
         chain: bool,
@@ -272,7 +272,7 @@ impl Session {
         modes.map_or(Ok(()), |modes| self.begin(modes))
     }
 
-    /// SET LOCAL outside of a block does nothing and says so.
+    /// Warns that SET LOCAL has no effect outside a transaction block.
     fn warn_local_outside(&mut self, scope: SetScope) {
         if scope == SetScope::Local {
             self.warn_outside("SET LOCAL");
@@ -437,7 +437,7 @@ impl Session {
         Ok(Reply::Rows(schema, batches, Tag::Counted("FETCH")))
     }
 
-    /// The columns that a statement of the session will give, for Describe.
+    /// The result columns of a session command, for Describe.
     pub(super) fn command_columns(&self, command: &SessionCommand) -> Option<SchemaRef> {
         match command {
             SessionCommand::Show(name) => Some(show_schema(name)),

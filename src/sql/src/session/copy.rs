@@ -1,4 +1,4 @@
-//! COPY FROM STDIN at the level of messages: what the client may send meanwhile, and what ends it.
+//! Handles the protocol messages of COPY FROM STDIN.
 
 use super::Session;
 use super::bypass::Note;
@@ -13,7 +13,7 @@ use quiver_wire::{backend, frontend};
 use std::sync::Arc;
 
 impl Session {
-    /// Takes COPY data until the client says that it is all; gives the tag.
+    /// Receives COPY data until the client sends CopyDone, and returns the command tag.
     pub(super) async fn copy_in(
         &mut self,
         conn: &mut Connection,

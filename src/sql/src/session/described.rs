@@ -1,5 +1,4 @@
-//! How results leave: their columns' types and formats, and RowDescriptions as bytes. A client that runs a statement again gets the
-//! same ones again. Knows no statements.
+//! Caches the types, formats and encoded RowDescription of recent results, for clients that run a statement repeatedly.
 
 use super::rows::spread_formats;
 use arrow::datatypes::SchemaRef;
@@ -8,31 +7,31 @@ use quiver_types::encoding::Encoding;
 use quiver_wire::{backend, recode};
 use std::sync::Arc;
 
-/// How many are kept, of the last few results.
+/// The maximum number of cached results.
 const KEPT_MAX: usize = 8;
-/// Wider results are looked at anew each time.
+/// Results with more columns are not cached.
 const COLUMNS_MAX: usize = 100;
-/// Longer descriptions are written anew each time.
+/// Longer descriptions are not cached.
 const BYTES_MAX: usize = 4096;
 
 /// The columns of a result as they are sent.
 #[derive(Debug)]
 pub(super) struct Shape {
-    /// Their types.
+    /// The column types.
     pub types: Vec<SqlType>,
-    /// 0 for text, 1 for binary, one a column.
+    /// The format of each column: 0 for text, 1 for binary.
     pub formats: Vec<i16>,
-    /// A type among them prints the name behind an oid.
+    /// Whether a column's type prints an OID as a name, as regclass does.
     pub shows_names: bool,
 }
 
-/// The last few results.
+/// The cache of recent result descriptions.
 #[derive(Debug, Default)]
 pub(super) struct Described {
     kept: Vec<Known>,
-    /// The next to go.
+    /// The index of the next entry to evict.
     oldest: usize,
-    /// What names are written in, if that is not UTF-8.
+    /// The encoding of column names, unless it is UTF-8.
     encoding: Option<&'static Encoding>,
 }
 
@@ -47,12 +46,12 @@ struct Known {
 }
 
 impl Described {
-    /// For a client that reads this encoding.
+    /// Creates an empty cache for a client with this encoding.
     pub(super) fn new(encoding: Option<&'static Encoding>) -> Described {
         Described { encoding, ..Described::default() }
     }
 
-    /// A result's shape. `asked`: none for all text, one for all, or one a column.
+    /// Returns a result's shape. `asked` holds no format (all text), one for all columns, or one per column.
     pub(super) fn shape(&mut self, schema: &SchemaRef, asked: &[i16]) -> Result<Arc<Shape>> {
         if let Some(known) = self.find(schema, asked) {
             return Ok(known.shape.clone());

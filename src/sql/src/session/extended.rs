@@ -30,7 +30,8 @@ use quiver_wire::recode;
 use std::sync::Arc;
 
 impl Session {
-    /// P, as a client sends it. A statement that another node has prepared was checked there, under the settings of that time.
+    /// Handles a client's Parse message. A statement that another node prepared was already checked there, under the settings of
+    /// that time.
     pub(super) async fn parse_of_client(
         &mut self,
         conn: &mut Connection,
@@ -125,7 +126,7 @@ impl Session {
         Ok(())
     }
 
-    /// Analyses a statement to keep it.
+    /// Analyses a statement to store it as a prepared statement.
     pub(super) async fn prepare(
         &mut self,
         conn: &mut Connection,
@@ -241,7 +242,7 @@ impl Session {
         Ok(())
     }
 
-    /// A regclass or one of its kin from a name, or from digits.
+    /// Parses a regclass or another OID alias type from a name or a number.
     pub(super) fn named_value(&self, ty: &SqlType, text: &str, input: &InputStyle) -> Result<ParamValue> {
         let style = CastStyle {
             input: *input,
@@ -434,7 +435,7 @@ impl Session {
         self.complete(conn, &tag_of(&tag, sent), false).await
     }
 
-    /// C: closing what is not there is no error.
+    /// Handles Close. Closing a statement or portal that does not exist is not an error.
     pub(super) fn close(&mut self, conn: &mut Connection, target: &Target) {
         match target {
             Target::Statement(name) => {
@@ -447,7 +448,7 @@ impl Session {
         backend::bare(&mut conn.output.buffer, b'3');
     }
 
-    /// What a client said about a parameter: nothing, or the oid of a type. `unknown` says nothing either.
+    /// Resolves the type OID that a client declared for a parameter. Zero and `unknown` leave the type unspecified.
     fn declared_type(&self, oid: u32) -> Result<Option<SqlType>> {
         match oids::type_of_oid(oid).or_else(|| self.user_type(oid)) {
             Some(SqlType::Unknown) => Ok(None),
@@ -466,7 +467,7 @@ impl Session {
         )
     }
 
-    /// A prepared statement by name; 26000.
+    /// Looks up a prepared statement by name, or fails with 26000.
     pub(super) fn find_prepared(&self, name: &str) -> Result<Arc<Prepared>> {
         let mut prepared = self.statements.prepared.lock();
         if let Some(found) = prepared.get_mut(name) {
@@ -486,7 +487,7 @@ impl Session {
     }
 }
 
-/// The client was told these columns when it prepared the statement.
+/// Checks that the result columns match those described to the client when it prepared the statement.
 fn check_columns(told: &Option<SchemaRef>, found: &SchemaRef) -> Result<()> {
     let same = told.as_ref().is_none_or(|told| {
         Arc::ptr_eq(told, found)
@@ -510,7 +511,7 @@ fn check_columns(told: &Option<SchemaRef>, found: &SchemaRef) -> Result<()> {
     Err(statement::changed_result())
 }
 
-/// 42P05.
+/// The error for a duplicate prepared statement (42P05).
 pub(super) fn already_prepared(name: &str) -> Error {
     Error::new(
         SqlState::DUPLICATE_PREPARED_STATEMENT,
@@ -518,7 +519,7 @@ pub(super) fn already_prepared(name: &str) -> Error {
     )
 }
 
-/// 42P03.
+/// The error for a duplicate cursor (42P03).
 pub(super) fn already_open(name: &str) -> Error {
     Error::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists"))
 }

@@ -1,4 +1,4 @@
-//! What is left of a statement that has ended: its latency among the metrics, and a line in the log if it was slow or all are wanted there.
+//! Records statement latencies in the metrics, and logs statements as the logging settings require.
 
 use super::Session;
 use crate::metrics::StatementKind;
@@ -7,18 +7,18 @@ use rand::RngExt;
 use std::fmt::{Display, Formatter};
 use std::time::{Duration, Instant};
 
-/// The target of these lines, which the log shows whatever its level is.
+/// The tracing target of statement log lines, which are shown at any log level.
 const TARGET: &str = "quiver::statement";
-/// More of a statement's text is not written down, in bytes: vectors are long.
+/// The maximum length of a logged statement in bytes, because vector literals are long.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// What the session's settings want in the log.
+/// The session's statement logging settings.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Logging {
     /// log_min_duration_statement and log_duration.
     min: Option<Duration>,
     all_durations: bool,
-    /// log_min_duration_sample, and the share of them.
+    /// log_min_duration_sample, and the fraction of such statements to log.
     sample_min: Option<Duration>,
     sample_rate: f64,
     /// log_statement.
@@ -54,7 +54,7 @@ impl Logging {
         }
     }
 
-    /// Whether a duration is to be written down, and whether with the statement.
+    /// Returns `None` if the duration is not logged, and otherwise whether to log the statement text with it.
     fn wants(&self, took: Duration) -> Option<bool> {
         let is_sampled = || {
             self.sample_min.is_some_and(|min| took >= min)
@@ -65,12 +65,12 @@ impl Logging {
     }
 }
 
-/// What a client has asked for, in PostgreSQL's words.
+/// The kind of client request, which is logged in PostgreSQL's wording.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Asked<'a> {
     /// A query string.
     Query,
-    /// A prepared statement by its portal.
+    /// The execution of a prepared statement: its name and the portal's.
     Execute(&'a str, &'a str),
 }
 
@@ -87,8 +87,8 @@ impl Display for Asked<'_> {
     }
 }
 
-/// The least that `log_statement` must be for a text to be written down, by all of its statements. What stands behind a semicolon in quotes may be taken
-/// for one: better a line too many.
+/// The lowest `log_statement` level that logs any statement in `text`. Text after a quoted semicolon may be mistaken for a
+/// statement, which at worst logs an extra line.
 fn kinds_of(mut text: &str) -> Kinds {
     let mut least = Kinds::All;
     loop {
@@ -101,7 +101,7 @@ fn kinds_of(mut text: &str) -> Kinds {
     }
 }
 
-/// A text from its first word on.
+/// Skips leading whitespace, opening parentheses and comments.
 fn past_comments(mut text: &str) -> &str {
     loop {
         text = text.trim_start_matches(|c: char| c.is_whitespace() || c == '(');
@@ -113,7 +113,7 @@ fn past_comments(mut text: &str) -> &str {
     }
 }
 
-/// The least that `log_statement` must be for one statement to be logged; a statement that begins with WITH may change rows.
+/// The lowest `log_statement` level that logs this statement. A statement that begins with WITH may modify rows.
 fn kind_of(text: &str) -> Kinds {
     let word = text.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
     match word.to_ascii_lowercase().as_str() {
@@ -125,7 +125,7 @@ fn kind_of(text: &str) -> Kinds {
     }
 }
 
-/// Texts of several lines as PostgreSQL's log has them.
+/// Formats a statement for the log: hides passwords, truncates it, and indents continuation lines as PostgreSQL does.
 fn shown(text: &str) -> String {
     let text = quiver_parser::string_literals::without_passwords(text);
     let end = text.floor_char_boundary(TEXT_BYTES_MAX);
@@ -134,14 +134,14 @@ fn shown(text: &str) -> String {
 }
 
 impl Session {
-    /// A statement has ended well: its time counts from when its message came, or the one before it ended.
+    /// Records a successful statement's latency, measured from the arrival of its message or the end of the previous statement.
     pub(super) fn count(&mut self, tag: &str) {
         let now = Instant::now();
         self.shared.metrics.count_statement(StatementKind::of_tag(tag), now - self.since);
         self.since = now;
     }
 
-    /// log_statement: writes a text down before it runs. Whether it did.
+    /// Logs `text` before it runs if `log_statement` requires that, and returns whether it was logged.
     pub(super) fn log_begun(&self, asked: Asked<'_>, text: &str) -> bool {
         let is_wanted = self.logging.kinds != Kinds::None && kinds_of(text) <= self.logging.kinds;
         if is_wanted {
@@ -151,7 +151,7 @@ impl Session {
         is_wanted
     }
 
-    /// The others: writes down how long it took since `begun`, with the text unless that has been written down.
+    /// Logs the time since `begun` if the duration settings require that. The text is omitted if it was already logged.
     pub(super) fn log_ended(&self, asked: Asked<'_>, text: &str, begun: Instant, is_known: bool) {
         if self.logging.min.is_none() && self.logging.sample_min.is_none() && !self.logging.all_durations {
             return;

@@ -1,7 +1,9 @@
-//! A session on a node that follows. It reads here, and goes on at the leader with whatever needs that one's memory: writes, locks, sequences, DDL.
+//! Forwards a follower's session to the leader. Reads run locally; writes, locks, sequences and DDL need the leader's in-memory
+//! state.
 //!
-//! The leader has a session of its own for it. The first message that belongs there goes with all that this session is (`carried`); then bytes
-//! pass both ways (`upstream`) until the other session waits for a command and holds nothing, and gives everything back. Its client does not notice.
+//! The leader runs a corresponding session. The first forwarded message is sent with this session's state (`carried`). Bytes are
+//! then relayed both ways (`upstream`) until the leader's session is idle, holds nothing, and returns the state. The client does
+//! not notice.
 
 use super::carried::{Carried, CarriedBlock, encode};
 use super::guard::{Watch, ends_session, shut_down};
@@ -22,7 +24,7 @@ use quiver_wire::connection::Connection;
 use quiver_wire::frontend::{CARRIED, Message, Target};
 use std::sync::Arc;
 
-/// What a session has on a node that follows.
+/// The additional state of a session on a follower.
 #[derive(Debug)]
 pub(crate) struct Follower {
     client: Client,
@@ -30,8 +32,8 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Takes a place on the leader, which counts the session as one of its own. A session that `asks_nobody` can do without until something
-    /// belongs there.
+    /// Takes a connection slot on the leader, which counts the session as one of its own. With `asks_nobody`, the session can do
+    /// without one until it has something to forward.
     pub(crate) async fn connect(
         cluster: &Cluster,
         info: &SessionInfo,
@@ -55,7 +57,7 @@ impl Follower {
 }
 
 impl Session {
-    /// Whether a message is for the leader.
+    /// Whether a message must be forwarded to the leader.
     pub(super) fn belongs_to_leader(&self, message: &Message) -> bool {
         let recovers = || matches!(message, Message::Query(text) if leaves_failed_block(text));
         if self.follower.is_none() || self.transaction.failed && !recovers() {
@@ -73,7 +75,7 @@ impl Session {
                 known = self.statements.text(name);
                 known.as_deref().unwrap_or_default()
             }
-            // A portal that stays open would be in the way of what the transaction writes later.
+            // A portal left open here would block forwarding the transaction's later writes.
             Message::Execute { portal, rows_max: 1.. } if in_block => {
                 return self
                     .portals
@@ -90,7 +92,7 @@ impl Session {
             {
                 true
             }
-            // One snapshot for a whole transaction is taken where the transaction may write.
+            // A transaction-wide snapshot must be taken on the leader, because the transaction may write later.
             Placement::Reads => {
                 let level = match self.transaction.block {
                     Block::None => "default_transaction_isolation",
@@ -99,7 +101,7 @@ impl Session {
                 self.settings.with(level, |level| !level.starts_with("read "))
             }
         };
-        // This node may lead by now.
+        // This node may have become the leader.
         is_leaders && !self.shared.cluster.leadership().is_serving()
     }
 
@@ -115,7 +117,7 @@ impl Session {
             .filter(|_| self.follower.is_some() && !self.shared.cluster.leadership().is_serving())
     }
 
-    /// Whether the leader can answer what this node could not, of which its client has heard nothing.
+    /// Whether a message that failed here can be retried on the leader. No output of it may have reached the client.
     pub(super) fn may_forward(&self, conn: &mut Connection, error: &Error, told: (u64, usize)) -> bool {
         let may = self.follower.is_some()
             && (error.state() == SqlState::CANNOT_CONNECT_NOW || self.is_overtaken(error))
@@ -128,7 +130,7 @@ impl Session {
         may
     }
 
-    /// Has the leader go on with a message that has not begun here. If this node is elected meanwhile, it handles the message itself.
+    /// Forwards a message that has not started here. If this node is elected meanwhile, it handles the message itself.
     pub(super) async fn forward_new(&mut self, conn: &mut Connection) -> Flow {
         let mut message = conn.input.last_message();
         if self.transaction.failed {
@@ -143,7 +145,7 @@ impl Session {
         self.end_forwarded(conn, &message, forwarded).await
     }
 
-    /// Has the leader go on with the last message, which has failed here.
+    /// Forwards the last message, which failed here, to the leader.
     pub(super) async fn forward(&mut self, conn: &mut Connection) -> Flow {
         self.uncount_statements();
         self.notices.clear();
@@ -167,7 +169,8 @@ impl Session {
         }
     }
 
-    /// Returns when the session is here again; false, and nothing has happened, if this node leads by now.
+    /// Forwards `message` and waits until the session returns. Returns false without forwarding if this node has become the
+    /// leader.
     async fn forward_message(&mut self, conn: &mut Connection, message: &Bytes) -> Result<bool> {
         conn.output.flush().await?;
         let Some(mut follower) = self.follower.take() else { return Ok(false) };
@@ -214,7 +217,7 @@ impl Session {
         Ok(true)
     }
 
-    /// The Bind messages of portals that have not run, each with its statement if the name in the message has lost that meaning.
+    /// The Bind messages of portals that have not run, each with its statement if that was closed or replaced since.
     fn binds(&mut self) -> Vec<(Bytes, Option<Announced>)> {
         // The portal that has just failed to run here has left `portals`.
         let failed = self.executing.take().map(|bind| (bind, None));
@@ -227,7 +230,7 @@ impl Session {
         ready.chain(failed).collect()
     }
 
-    /// The session as the leader goes on with it. Here its transaction is over.
+    /// Captures the session state for the leader, and ends the local transaction.
     async fn carried(&mut self, binds: Vec<Option<Announced>>) -> Carried {
         let block = (self.transaction.block != Block::None).then(|| CarriedBlock {
             is_explicit: self.transaction.block == Block::Explicit,

@@ -1,4 +1,4 @@
-//! Runs a step of a statement so that cancel, timeouts, the client's leaving and panics end it and nothing else.
+//! Runs a step of a statement so that a cancel, a timeout, a disconnect or a panic stops that step and nothing else.
 
 use futures::FutureExt;
 use quiver_backends::{Running, SessionInfo, Stop};
@@ -12,11 +12,11 @@ use std::task::Poll;
 use tokio::task::unconstrained;
 use tokio::time::Instant;
 
-/// What ends a statement early. Each has a flag of its own, so that work which outlives it still stops.
+/// The means to stop a statement early. Each statement has its own flag, so that work that outlives it still stops.
 pub(crate) type Watch = Running;
 
-/// Runs `step` to its end or until something stops it; it is dropped then. A cancel that comes after it, while the statement has more
-/// steps to go, stops the next one: only `Interrupt::finish` ends that.
+/// Runs `step` until it completes, or drops it when it is interrupted. A cancel that arrives between two steps of a statement
+/// stops the next step, until `Interrupt::finish` is called.
 ///
 /// A step is moved several times, so frequent callers pin theirs first.
 pub(super) async fn guarded<T>(
@@ -29,10 +29,10 @@ pub(super) async fn guarded<T>(
     let mut caught = pin!(AssertUnwindSafe(step).catch_unwind());
     let mut caught = Interruptible::new(Some(watch.flag.clone()), caught.as_mut());
     let caught_panic = |panic: Box<dyn Any + Send>| Err(panicked(&*panic));
-    // Most steps are over at once: what could stop them is looked at only once they wait.
+    // Most steps complete on the first poll, so interruptions are checked only once a step waits.
     let result = match futures::poll!(&mut caught) {
         Poll::Ready(result) => result.unwrap_or_else(caught_panic),
-        // A step that always has more to do takes all the turns that the runtime gives the task: what stops it needs none.
+        // A busy step uses up the task's cooperative budget, so the interruptions are polled outside that budget.
         Poll::Pending => tokio::select! {
             biased;
             result = &mut caught => result.unwrap_or_else(caught_panic),
@@ -46,9 +46,9 @@ pub(super) async fn guarded<T>(
     result.map_err(|error| {
         let asked = info.interrupt.asked_for();
         info.interrupt.finish();
-        // Whatever still works for the statement in another task ends too: it may hold locks of the session.
+        // Also stop the statement's work in other tasks, which may hold the session's locks.
         watch.flag.store(true, Ordering::SeqCst);
-        // What saw the flag does not know who set it.
+        // Code that saw the flag does not know why it was set, so supply the cause here.
         match asked {
             _ if error.state() != SqlState::QUERY_CANCELED => error,
             Some(stop) => stopped(stop),
@@ -58,7 +58,7 @@ pub(super) async fn guarded<T>(
     })
 }
 
-/// Waits for the client in the midst of a statement, but not past a cancel or a timeout.
+/// Waits for the client during a statement, until a cancel or a timeout.
 pub(super) async fn waiting<T>(
     info: &SessionInfo,
     watch: &Watch,
@@ -89,7 +89,7 @@ pub(super) fn stopped(stop: Stop) -> Error {
     }
 }
 
-/// 57P01.
+/// The error for a connection that an administrator terminates (57P01).
 pub(crate) fn shut_down() -> Error {
     Error::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
 }
@@ -112,7 +112,7 @@ fn panicked(panic: &(dyn Any + Send)) -> Error {
         .with_hint("This is a bug in Quiver; please report it. The server keeps running.")
 }
 
-/// After these nobody is there to go on with.
+/// Whether the error ends the session.
 pub(super) fn ends_session(error: &Error) -> bool {
     matches!(
         error.state(),

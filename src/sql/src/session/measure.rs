@@ -1,4 +1,4 @@
-//! Measures statements for pg_stat_statements: those that the client sent, not what they run in turn.
+//! Measures top-level statements for pg_stat_statements. Nested statements are not tracked.
 
 use super::Session;
 use quiver_backends::current_role;
@@ -7,7 +7,7 @@ use quiver_parser::{Parsed, Statement};
 use quiver_stat_statements::{Entry, Run};
 use std::sync::Arc;
 
-/// Who runs statements, and whether they are counted, as of one version of the settings.
+/// The current role and the tracking settings, cached for one version of the settings.
 #[derive(Debug)]
 pub(super) struct Tracking {
     version: u64,
@@ -25,12 +25,12 @@ impl Default for Tracking {
 }
 
 impl Session {
-    /// A message begins that runs a statement; what one before has left is forgotten.
+    /// Discards any unfinished measurement when a new message starts a statement.
     pub(super) fn forget_run(&mut self) {
         self.running = None;
     }
 
-    /// A statement begins, unless one does already that runs it.
+    /// Starts measuring a statement, unless it runs within one that is being measured.
     pub(super) fn measure(&mut self, parsed: &Parsed) {
         self.measure_text(parsed, &parsed.sql);
     }
@@ -55,7 +55,7 @@ impl Session {
         let is_counted = match &parsed.statement {
             Statement::Plannable(_) | Statement::Historical(_) => true,
             Statement::Empty => false,
-            // What is executed is counted, and passwords are not shown.
+            // PREPARE and EXECUTE are counted as the statement that they run, and passwords must not be shown.
             Statement::Session(command) => {
                 self.tracking.has_commands
                     && !matches!(
@@ -80,7 +80,7 @@ impl Session {
         parsed.mark.entry(all, self.tracking.role, self.info.database_id, sql)
     }
 
-    /// The statement has ended well. Its tag says how many rows it gave.
+    /// Finishes measuring a successful statement, taking the row count from its command tag.
     pub(super) fn count_run(&mut self, tag: &str) {
         if let Some(run) = self.running.take() {
             let last_word = tag.bytes().rposition(|byte| byte == b' ').map_or(0, |blank| blank + 1);

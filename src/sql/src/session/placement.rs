@@ -9,7 +9,7 @@ use quiver_functions::Properties;
 use quiver_parser::{Parsed, Statement, parse};
 use std::ops::ControlFlow;
 
-/// With these a statement begins that may be answered here.
+/// The first words of statements that a follower may be able to run.
 const BEGINNINGS: &[&str] = &[
     "abort",
     "begin",
@@ -30,7 +30,7 @@ const BEGINNINGS: &[&str] = &[
     "with",
 ];
 
-/// Of those, what ends with the transaction or the session and reads no table.
+/// The subset of those words whose statements affect only the transaction or the session and read no table.
 const OF_SESSION: &[&str] =
     &["abort", "begin", "commit", "end", "release", "reset", "rollback", "savepoint", "set", "show", "start"];
 
@@ -70,13 +70,13 @@ fn needs_leader(word: &str) -> bool {
 pub(super) enum Placement {
     /// On any node: it changes nothing but the session, and reads no table.
     Session,
-    /// On any node.
+    /// On any node: it only reads.
     Reads,
     /// On the leader.
     Leader,
 }
 
-/// Looks at all statements of a string.
+/// Decides where a query string may run, considering all of its statements.
 pub(super) fn placement(text: &str) -> Placement {
     let (mut found, mut sets_isolation, mut is_doubtful) = (Placement::Session, false, false);
     let (mut beginning, mut word) = (None, String::new());
@@ -101,7 +101,7 @@ pub(super) fn placement(text: &str) -> Placement {
             if !OF_SESSION.contains(known) {
                 found = Placement::Reads;
             }
-            // COPY is for the leader until it says that it only sends.
+            // COPY runs on the leader unless STDOUT follows.
             beginning = Some((*known, *known != "copy"));
             continue;
         };
@@ -110,7 +110,7 @@ pub(super) fn placement(text: &str) -> Placement {
             word if word.ends_with("isolation") && OF_SESSION.contains(&known) => sets_isolation = true,
             "create" | "execute" if known == "explain" => return Placement::Leader,
             "snapshot" if known == "set" => return Placement::Leader,
-            // SET quiver.consistency and its kin.
+            // SET, SHOW or RESET of a setting such as quiver.consistency.
             "quiver" if ["set", "show", "reset"].contains(&known) => {}
             // Each node verifies its own files.
             "quiver" if matches!(tokens.peek(), Some(Token::Word(it)) if it.eq_ignore_ascii_case("verify_objects")) =>
@@ -125,7 +125,7 @@ pub(super) fn placement(text: &str) -> Placement {
     }
     match beginning {
         Some((_, false)) => Placement::Leader,
-        // It may take the one snapshot of a transaction that writes later.
+        // The string may take the transaction-wide snapshot of a transaction that writes later.
         _ if sets_isolation && found == Placement::Reads => Placement::Leader,
         _ if is_doubtful && !parse(text).is_ok_and(|all| all.iter().all(only_reads)) => Placement::Leader,
         _ => found,
@@ -155,8 +155,8 @@ fn only_reads(parsed: &Parsed) -> bool {
     }
 }
 
-/// Whether a word of a string is the name of a user-defined function that may write. A call that this misses, such as one in a view,
-/// fails on a follower in a way that has its statement forwarded.
+/// Whether a word in `text` names a user-defined function that may write. A call that this misses, such as one in a view, fails
+/// on a follower with an error that causes the statement to be forwarded.
 pub(super) fn names_volatile_routine(text: &str, catalog: &Catalog, database: DatabaseId) -> bool {
     let Some(routines) = catalog.databases.get(&database).map(|it| &it.routines).filter(|it| !it.is_empty())
     else {
@@ -233,14 +233,15 @@ impl<'a> Iterator for Tokens<'a> {
     }
 }
 
-/// What follows a string constant whose first quote has been read. Two quotes in a row begin the next one, which will do.
+/// Returns the text after a string constant whose opening quote has been read. A doubled quote is treated as the start of another
+/// constant, which has the same effect.
 fn after_string(text: &str, has_escapes: bool) -> &str {
     let mut is_escaped = false;
     for (at, c) in text.char_indices() {
         match c {
             _ if is_escaped => is_escaped = false,
             '\\' if has_escapes => is_escaped = true,
-            // The rest of one with escapes has them, too.
+            // Escapes still apply after a doubled quote, so stay in this constant.
             '\'' if has_escapes && text[at + 1..].starts_with('\'') => is_escaped = true,
             '\'' => return &text[at + 1..],
             _ => {}
@@ -249,7 +250,7 @@ fn after_string(text: &str, has_escapes: bool) -> &str {
     ""
 }
 
-/// What follows a string constant between `$tag$`, or a parameter's `$`.
+/// Returns the text after a dollar-quoted constant, or after a parameter's `$`.
 fn after_dollars(text: &str) -> &str {
     let is_tag = |tag: &str| {
         !tag.starts_with(|c: char| c.is_ascii_digit()) && tag.chars().all(|c| c.is_alphanumeric() || c == '_')
@@ -258,7 +259,7 @@ fn after_dollars(text: &str) -> &str {
     rest.split_once(&format!("${tag}$")).map_or("", |(_, rest)| rest)
 }
 
-/// What follows a comment, which may have others in it.
+/// Returns the text after a block comment, which may be nested.
 fn after_comment(text: &str) -> &str {
     let (mut depth, mut rest) = (1, text);
     while depth > 0 {

@@ -1,4 +1,4 @@
-//! Portals of the extended protocol and cursors of SQL: one namespace, as in PostgreSQL.
+//! Extended-protocol portals and SQL cursors, which share one namespace as in PostgreSQL.
 
 use super::Session;
 use super::cursor_batches::CursorBatches;
@@ -23,17 +23,17 @@ use std::sync::Arc;
 /// A statement that is about to run or has begun to.
 #[derive(Debug)]
 pub(crate) struct Portal {
-    /// How far it is.
+    /// The execution state.
     pub state: PortalState,
     /// The result's columns; `None` if the statement returns no rows.
     pub columns: Option<SchemaRef>,
     /// Result formats as Bind gave them.
     pub formats: Vec<i16>,
-    /// How many savepoints were open when it was made.
+    /// The number of savepoints that were open when the portal was created.
     pub depth: usize,
     /// WITH HOLD.
     pub hold: bool,
-    /// When it was made, in microseconds since 1970.
+    /// The creation time, in microseconds since 1970.
     pub created_us: i64,
     /// The query string, for error positions.
     pub query: Arc<str>,
@@ -41,33 +41,33 @@ pub(crate) struct Portal {
     pub statement: String,
     /// The statement's measured run, while the portal is suspended because its client has enough rows.
     pub run: Option<Run>,
-    /// For long parameters, until it is done.
+    /// The memory reserved for long parameters until the portal finishes.
     pub memory: Option<Reservation>,
-    /// The message that made it, on a node that may have to pass it on.
+    /// The Bind message that created the portal, kept on a node that may have to forward it.
     pub bind: Option<Bytes>,
 }
 
-/// How far a portal is.
+/// The execution state of a portal.
 #[derive(Debug)]
 pub(crate) enum PortalState {
     /// Not begun. With a parcel, some parameters are placeholders for its vectors.
     Ready { prepared: Arc<Prepared>, params: Vec<ParamValue>, parcel: Option<Arc<Parcel>> },
-    /// Gives rows.
+    /// Returning rows.
     Rows { source: RowSource, tag: Tag },
-    /// A cursor that can go back.
+    /// A cursor that can move backward.
     Scroll(ScrollRows),
-    /// At the end.
+    /// Finished.
     Done(Option<&'static str>),
 }
 
 impl Portal {
-    /// Whether it survives its transaction: the transaction that made it has ended well.
+    /// Whether this is a WITH HOLD cursor whose transaction has committed.
     pub(super) fn is_held(&self) -> bool {
         self.hold && self.depth == HELD
     }
 }
 
-/// The depth of a cursor that no savepoint and no end of a transaction takes away.
+/// The `depth` of a held cursor, which survives savepoint rollbacks and transaction ends.
 const HELD: usize = usize::MAX;
 
 /// How far back a cursor can go.
@@ -75,13 +75,13 @@ const HELD: usize = usize::MAX;
 pub(crate) enum Keep {
     /// SCROLL: to its first row.
     All,
-    /// Neither: as far as a bounded memory allows.
+    /// Neither option: as far as a bounded window of rows allows.
     Window,
     /// NO SCROLL: not at all.
     Nothing,
 }
 
-/// What a cursor that is neither SCROLL nor NO SCROLL remembers, in bytes.
+/// The size in bytes of the row window of a cursor declared without SCROLL or NO SCROLL.
 const WINDOW_BYTES: usize = 4 << 20;
 
 /// A cursor's rows, which are kept as they are read, so that it can go back to them.
@@ -127,7 +127,7 @@ impl ScrollRows {
         }
     }
 
-    /// Reads until so many rows are there or the end has come.
+    /// Reads until `rows` rows have been read or the result ends.
     async fn load(&mut self, rows: usize) -> Result<()> {
         while !self.ended && self.read.rows < rows {
             match self.source.next(usize::MAX).await? {
@@ -138,7 +138,7 @@ impl ScrollRows {
         Ok(())
     }
 
-    /// Gives up rows before the current one, as far as they need not be kept.
+    /// Discards the rows before the current one that need not be kept.
     fn forget(&mut self) {
         match self.keep {
             Keep::All => {}
@@ -147,7 +147,7 @@ impl ScrollRows {
         }
     }
 
-    /// Moves, and gives the rows that a FETCH of this direction gives.
+    /// Moves the cursor and returns the rows of a FETCH in this direction.
     async fn fetch(&mut self, direction: Direction) -> Result<Vec<RecordBatch>> {
         let batches = self.advance(direction).await?;
         if self.schema.fields().len() == self.source.schema.fields().len() {
@@ -188,7 +188,7 @@ impl ScrollRows {
         }
     }
 
-    /// Goes to one row and gives it.
+    /// Moves to one row and returns it.
     async fn one(&mut self, row: i128) -> Result<Vec<RecordBatch>> {
         let row = usize::try_from(row.max(0)).unwrap_or(usize::MAX);
         if row < self.position && self.keep == Keep::Nothing {
@@ -232,7 +232,7 @@ impl Session {
         self.calls.cursors.lock().of_session = places.collect();
         let mut cursors = self.info.cursors.lock();
         cursors.clear();
-        // The unnamed portal is that of the statement which asks.
+        // The unnamed portal belongs to the querying statement itself.
         cursors.extend(self.portals.iter().filter(|(name, _)| !name.is_empty()).map(|(name, portal)| {
             ListedCursor {
                 name: name.clone(),
@@ -245,7 +245,7 @@ impl Session {
         }));
     }
 
-    /// Makes portals of the cursors that the routines of a statement have left open, if the statement has succeeded.
+    /// If the statement succeeded, turns the cursors that its routines left open into portals.
     pub(super) fn adopt_cursors(&mut self, has_succeeded: bool) {
         let open = std::mem::take(&mut self.calls.cursors.lock().open);
         for (name, cursor) in open.into_iter().filter(|_| has_succeeded) {
@@ -283,12 +283,12 @@ impl Session {
         )
     }
 
-    /// A portal by name, taken out of the list.
+    /// Removes the named portal from the session and returns it.
     pub(super) fn take_portal(&mut self, name: &str) -> Result<Box<Portal>> {
         self.portals.remove(name).ok_or_else(|| no_portal(name))
     }
 
-    /// FETCH and MOVE other than forward streaming: the rows, which are few or in memory.
+    /// Runs a FETCH or MOVE that does not stream forward, and returns its rows, which are few or already in memory.
     pub(super) async fn fetch(
         &mut self,
         conn: &mut Connection,
@@ -352,7 +352,7 @@ impl Session {
         }
     }
 
-    /// Moves a cursor and gives its rows.
+    /// Moves a cursor and returns the fetched rows.
     pub(super) async fn scroll(
         &mut self,
         conn: &mut Connection,
@@ -387,12 +387,12 @@ impl Session {
     }
 }
 
-/// A number of rows as a limit.
+/// Converts a row count to a `usize` limit, saturating.
 pub(super) fn at_most(rows: u64) -> usize {
     usize::try_from(rows).unwrap_or(usize::MAX)
 }
 
-/// 34000.
+/// The error for a portal that does not exist (34000).
 pub(super) fn no_portal(name: &str) -> Error {
     Error::new(SqlState::INVALID_CURSOR_NAME, format!("portal \"{name}\" does not exist"))
 }

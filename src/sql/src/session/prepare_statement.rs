@@ -92,7 +92,7 @@ impl Session {
         Ok((schema, row.ok_or_else(|| Error::internal("arguments gave no row"))?))
     }
 
-    /// The type that a type's text means: that of a NULL cast to it.
+    /// Resolves a type name by analysing a cast of NULL to it.
     async fn type_named(&mut self, conn: &mut Connection, text: &str) -> Result<Option<SqlType>> {
         if text.eq_ignore_ascii_case("unknown") {
             return Ok(None);
@@ -139,7 +139,7 @@ impl Session {
             return Err(Error::unsupported("EXECUTE of a statement of the session"));
         }
         self.ensure_transaction()?;
-        // Not the query that its arguments were.
+        // Do not measure the query that evaluated the arguments.
         self.forget_run();
         self.execute(conn, widened.as_ref().unwrap_or(&prepared.analyzed), &params, step, None).await
     }
@@ -211,7 +211,7 @@ pub(super) fn parameter_value(
     })
 }
 
-/// Arguments of EXECUTE with casts around numbers of another type than the parameter's; `None` if there are none.
+/// Adds casts to the numeric arguments of EXECUTE whose types differ from their parameters'. Returns `None` if none needs a cast.
 fn converted_numbers(analyzed: &Analyzed, arguments: &[String], types: &[SqlType]) -> Option<Vec<String>> {
     let is_number = |ty: &SqlType| {
         use SqlType::{Float4, Float8, Int2, Int4, Int8, Numeric};

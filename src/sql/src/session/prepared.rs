@@ -1,4 +1,4 @@
-//! Statements that a session keeps: those that were prepared, and those that it remembers by their text.
+//! A session's prepared statements, and its cache of statements by text.
 
 use super::recall::SharedStatement;
 use crate::plan_cache::KnownStatements;
@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// A prepared statement.
 #[derive(Clone, Debug)]
 pub(crate) struct Prepared {
-    /// What analysing gave. Statements of the session are analysed too: their columns are known.
+    /// The result of analysis. Session commands are analysed too, so that their columns are known.
     pub analyzed: Analyzed,
     /// The same statement with parameters for its constants, which runs instead for as long as the catalog allows.
     pub(super) shared: Option<Arc<SharedStatement>>,
@@ -26,9 +26,9 @@ pub(crate) struct Prepared {
     pub from_sql: bool,
     /// The positions of the parameters that PREPARE declared as a domain or an array of one, and the oids of those types.
     pub domains: Vec<(usize, u32)>,
-    /// When, in microseconds since 1970.
+    /// When the statement was prepared, in microseconds since 1970.
     pub prepared_us: i64,
-    /// For as long as it is kept.
+    /// The memory reserved for the statement's lifetime.
     pub _memory: Arc<Reservation>,
 }
 
@@ -39,7 +39,7 @@ impl Prepared {
     }
 }
 
-/// A prepared statement as another node has to know it: the session may go on there.
+/// The description of a prepared statement that another node needs to continue the session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Announced {
     pub(super) query: String,
@@ -75,15 +75,15 @@ impl Announced {
 /// Statements of one session.
 #[derive(Debug, Default)]
 pub(crate) struct Statements {
-    /// Prepared ones by name.
+    /// The prepared statements by name.
     pub(super) prepared: Mutex<HashMap<String, Arc<Prepared>>>,
-    /// Statements that were prepared on another node, and are prepared here when they are first asked for.
+    /// Statements that were prepared on another node. They are prepared here on first use.
     announced: Mutex<HashMap<String, Announced>>,
-    /// What the other node knows.
+    /// The statements that the other node already has.
     told: Mutex<HashMap<String, Arc<str>>>,
-    /// Something was prepared or forgotten since it was told.
+    /// Whether a statement was prepared or deallocated since the other node was last updated.
     has_changed: AtomicBool,
-    /// Statements that came without being prepared, and their analyses.
+    /// The cache of unprepared statements and their analyses.
     pub(super) known: Mutex<KnownStatements<Analyzed>>,
 }
 
@@ -125,12 +125,12 @@ impl Statements {
         self.announced.lock().contains_key(name)
     }
 
-    /// A statement that is to be prepared here because another node has.
+    /// Removes and returns a statement that another node prepared, so that it can be prepared here.
     pub(super) fn take_announced(&self, name: &str) -> Option<Announced> {
         self.announced.lock().remove(name)
     }
 
-    /// It has been prepared, or could not be.
+    /// Records that an announced statement is now prepared, or puts it back if preparing failed.
     pub(super) fn end_announced(&self, name: &str, announced: Announced) {
         match self.prepared.lock().get(name) {
             Some(prepared) => self.told.lock().insert(name.to_owned(), prepared.query.clone()).map(drop),
@@ -138,12 +138,12 @@ impl Statements {
         };
     }
 
-    /// Whether PREPARE has made one: only where it was made it can be executed.
+    /// Whether any statement was created by PREPARE. Such a statement can run only on the node that prepared it.
     pub(super) fn has_from_sql(&self) -> bool {
         self.prepared.lock().values().any(|prepared| prepared.from_sql)
     }
 
-    /// What the other node does not know yet: new statements, and names that mean none any more.
+    /// The changes that the other node has not seen: new statements, and (with `None`) deallocated names.
     pub(super) fn changes(&self) -> Vec<(String, Option<Announced>)> {
         if !self.has_changed.swap(false, Ordering::Relaxed) {
             return Vec::new();
@@ -172,7 +172,7 @@ impl Statements {
         changes
     }
 
-    /// Takes what the other node has said.
+    /// Applies the changes that the other node sent.
     pub(super) fn take_over(&self, changes: Vec<(String, Option<Announced>)>) {
         for (name, change) in changes {
             self.prepared.lock().remove(&name);
@@ -189,7 +189,7 @@ impl Statements {
         }
     }
 
-    /// Another node than before has to be told everything.
+    /// Marks all statements as unsent, because the other node is now a different one.
     pub(super) fn tell_anew(&self) {
         self.has_changed.store(true, Ordering::Relaxed);
         self.told.lock().clear();

@@ -1,4 +1,4 @@
-//! Statements that a session has analysed already: the same text again, or one that differs in constants alone.
+//! Reuses a session's analysed statements for the same text, or for a text that differs only in its constants.
 
 use super::guard::guarded;
 use super::run::{Executed, Step};
@@ -24,7 +24,7 @@ pub(super) struct SharedStatement {
 }
 
 impl Session {
-    /// The statements of a query string.
+    /// Parses a query string into statements, using the session's cache.
     pub(super) fn parse_text(&self, text: &str) -> Result<Vec<Arc<Parsed>>> {
         if let Some(parsed) = self.statements.known.lock().parsed(text) {
             return Ok(parsed);
@@ -34,14 +34,14 @@ impl Session {
         Ok(parsed)
     }
 
-    /// Keeps a statement for the next time, if it will mean the same.
+    /// Caches an analysed statement if it is cacheable and its text is short enough.
     pub(super) fn remember(&mut self, text: &str, types: &[u64], analyzed: &Analyzed) {
         if text.len() <= TEXT_BYTES_MAX && analyzed.is_cacheable() {
             self.statements.known.lock().put((text.to_owned(), types.to_vec()), analyzed.clone());
         }
     }
 
-    /// A statement as it was analysed before, if it still means that. The statement has begun then.
+    /// Returns a statement's cached analysis if that is still valid. In that case the statement has been started.
     pub(super) async fn recall(
         &mut self,
         conn: &mut Connection,

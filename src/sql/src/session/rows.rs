@@ -1,4 +1,4 @@
-//! Rows on their way out: a stream of batches that can stop after any row and go on later.
+//! Sends result rows to the client, from a stream of batches that can be suspended after any row.
 
 use super::described::Shape;
 use super::guard::{Watch, guarded};
@@ -16,9 +16,9 @@ use quiver_wire::recode;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// A DataRow's type, length and number of columns.
+/// The size of a DataRow's type, length and column count.
 const ROW_HEAD_BYTES: usize = 7;
-/// What goes before a value.
+/// The size of the length that precedes each value.
 const LENGTH_BYTES: usize = 4;
 
 /// A result that is read piece by piece.
@@ -27,12 +27,12 @@ pub(crate) struct RowSource {
     pub schema: SchemaRef,
     stream: Option<SendableRecordBatchStream>,
     pending: VecDeque<RecordBatch>,
-    /// The flag that the plan looks at.
+    /// The cancellation flag that the plan checks.
     pub watch: Watch,
 }
 
 impl RowSource {
-    /// The rows of a statement that `watch` watches over.
+    /// Wraps the rows of a statement that `watch` can stop.
     pub(super) fn new(schema: SchemaRef, rows: Rows, watch: Watch) -> RowSource {
         let (stream, pending) = match rows {
             Rows::Batches(batches) => (None, batches.into()),
@@ -41,12 +41,12 @@ impl RowSource {
         RowSource { schema, stream, pending, watch }
     }
 
-    /// Rows that are all there.
+    /// Wraps materialized rows.
     pub(super) fn of_batches(schema: SchemaRef, batches: Vec<RecordBatch>) -> RowSource {
         RowSource { schema, stream: None, pending: batches.into(), watch: Watch::default() }
     }
 
-    /// At least one row and at most `limit`; `None` at the end.
+    /// Returns the next 1 to `limit` rows, or `None` at the end.
     pub(super) async fn next(&mut self, limit: usize) -> Result<Option<RecordBatch>> {
         loop {
             if let Some(batch) = self.at_hand(limit) {
@@ -60,7 +60,7 @@ impl RowSource {
         }
     }
 
-    /// [`Self::next`] of what has been read.
+    /// Like [`Self::next`], but returns only rows that are already buffered.
     fn at_hand(&mut self, limit: usize) -> Option<RecordBatch> {
         while let Some(batch) = self.pending.pop_front() {
             match batch.num_rows() {
@@ -75,7 +75,7 @@ impl RowSource {
         None
     }
 
-    /// [`Self::next`] that cancel, timeout and disconnect can stop.
+    /// Like [`Self::next`], but a cancel, a timeout or a disconnect interrupts it.
     pub(super) async fn next_guarded(
         &mut self,
         input: &mut Input,
@@ -208,7 +208,7 @@ fn put_values(encoders: &[ColumnEncoder], formats: &[i16], row: usize, out: &mut
     Ok(())
 }
 
-/// Format codes as Bind has them, one an item.
+/// Expands the format codes of a Bind message to one per item.
 pub(super) fn spread_formats(formats: &[i16], count: usize, has: &str, what: &str) -> Result<Vec<i16>> {
     match formats {
         [] => Ok(vec![0; count]),

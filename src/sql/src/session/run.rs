@@ -1,4 +1,4 @@
-//! Where the simple and the extended protocol meet: analyse, execute, send what came of it.
+//! The path shared by the simple and extended protocols: analyses a statement, executes it and sends its result.
 
 use super::guard::{Watch, guarded};
 use super::rows::{RowFormat, RowSource};
@@ -22,12 +22,12 @@ use quiver_wire::connection::Connection;
 use std::pin::pin;
 use std::sync::Arc;
 
-/// Where a statement stands in its query string.
+/// A statement's position in its query string.
 #[derive(Clone, Debug)]
 pub(super) struct Step {
-    /// The implicit transaction ends with it.
+    /// Whether the implicit transaction ends with this statement.
     pub last: bool,
-    /// Nothing else is in the string: it may be what cannot run inside a transaction block.
+    /// Whether it is the only statement, and so may be one that cannot run inside a transaction block.
     pub alone: bool,
     /// The whole string.
     pub query: Arc<str>,
@@ -49,7 +49,7 @@ impl Session {
             Statement::Session(command) => {
                 self.measure(&parsed);
                 let command = (**command).clone();
-                // Positions in what it prepares or declares are counted from there.
+                // Error positions in PREPARE and DECLARE are relative to the inner statement.
                 let inner = match &command {
                     SessionCommand::Prepare { statement, .. } => statement.offset,
                     SessionCommand::Declare { query, .. } => query.offset,
@@ -120,7 +120,7 @@ impl Session {
         }
     }
 
-    /// What a statement can reach, with its transaction, which must be open.
+    /// Builds the context that a statement runs in. The transaction must be open.
     pub(super) fn context(&mut self, watch: &Watch, in_block: bool) -> Result<StatementContext<'_>> {
         self.list_cursors();
         let lock_timeout = self.settings.timeout("lock_timeout");
@@ -152,8 +152,8 @@ impl Session {
         })
     }
 
-    /// Runs an analysed statement in the session's transaction. On a node that follows, merges may overtake it before it has begun to read: then it
-    /// reads what is newest. With a `cursor`, a locking query locks each row only when it is read.
+    /// Runs an analysed statement in the session's transaction. On a follower, merges may invalidate its snapshot before it
+    /// starts reading; it then reads the newest one. With a `cursor`, a locking query locks each row only when it is read.
     pub(super) async fn execute(
         &mut self,
         conn: &mut Connection,
@@ -210,7 +210,7 @@ impl Session {
                 ctx.begin_statement().await?;
                 match statement::execute_kept(&ctx, analyzed, params)? {
                     Some(outcome) => Ok(outcome),
-                    // Apart: room for all that it holds would be made for those with a plan otherwise.
+                    // Boxed, so that statements with a plan do not pay for the size of this future.
                     None => {
                         let outcome = Box::pin(statement::execute(&mut ctx, analyzed, params)).await;
                         outcome.map_err(|error| statement::without_hidden_values(&ctx, error))
@@ -230,7 +230,7 @@ impl Session {
         Ok(Executed { outcome, watch })
     }
 
-    /// Sends an outcome to its end. `describe`: RowDescription goes before rows, as the simple protocol has it.
+    /// Sends a whole outcome. With `describe`, a RowDescription precedes the rows, as in the simple protocol.
     pub(super) async fn deliver(
         &mut self,
         conn: &mut Connection,
@@ -265,7 +265,8 @@ impl Session {
         self.complete(conn, &tag, last).await
     }
 
-    /// How rows of these columns are sent. `formats`: none for all text, one for all, or one a column.
+    /// Returns the wire format for rows with this schema. `formats` holds no format (all text), one for all columns, or one per
+    /// column.
     pub(super) fn row_format(&mut self, schema: &SchemaRef, formats: &[i16]) -> Result<RowFormat> {
         let shape = self.described.shape(schema, formats)?;
         let mut style = self.settings.output_style();
@@ -275,7 +276,8 @@ impl Session {
         Ok(RowFormat::new(shape, style))
     }
 
-    /// What the reg types look up, as the session's transaction sees the catalog. Outside of one (a held cursor) that is the newest.
+    /// The names that the OID alias types look up, from the transaction's catalog. Outside a transaction (for a held cursor), the
+    /// newest catalog is used.
     pub(super) fn names(&self) -> Result<Arc<CatalogNames>> {
         let cluster = self.shared.cluster.clone();
         let (catalog, database) = match self.transaction.txn.as_deref() {
@@ -295,7 +297,7 @@ impl Session {
         Ok(Arc::new(CatalogNames { system, is_used: Arc::default() }))
     }
 
-    /// Sends rows up to a limit; how many, and whether the limit ended it.
+    /// Sends up to `limit` rows. Returns their number and whether the limit was reached.
     pub(super) async fn send_rows(
         &mut self,
         conn: &mut Connection,
@@ -340,7 +342,7 @@ impl Session {
         Ok(format!("COPY {rows}"))
     }
 
-    /// Checks that a statement may run: in a failed block only its end may.
+    /// Checks that a statement may run. A failed transaction block accepts only statements that leave the failed state.
     pub(super) fn check_not_failed(&self, statement: &Statement) -> Result<()> {
         let leaves = matches!(statement, Statement::Session(command) if command.leaves_failed_block());
         if self.transaction.failed && !leaves { Err(aborted()) } else { Ok(()) }
@@ -358,15 +360,15 @@ fn no_parameter(sql: &str, given: usize) -> Option<Error> {
     Some(placed(Error::new(SqlState::UNDEFINED_PARAMETER, message), sql))
 }
 
-/// What a statement gave, and what stops it.
+/// A statement's outcome and the means to cancel it.
 pub(super) struct Executed {
     /// The result.
     pub outcome: Outcome,
-    /// Goes on while rows are read.
+    /// Stays in effect while the rows are read.
     pub watch: Watch,
 }
 
-/// The tag after so many rows.
+/// Formats the command tag for this row count.
 pub(super) fn tag_of(tag: &Tag, rows: u64) -> String {
     match tag {
         // Every query ends here, and `format!` takes six times as long.

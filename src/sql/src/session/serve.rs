@@ -1,4 +1,4 @@
-//! The life of a connection after it has logged in: wait for a message, handle it, until the client or the server ends it.
+//! The message loop of an authenticated connection, which runs until the client or the server ends it.
 
 use super::bypass::Note;
 use super::guard::{ends_session, shut_down, stopped};
@@ -11,10 +11,10 @@ use quiver_wire::frontend::{CARRIED, Message, Target};
 use quiver_wire::{backend, frontend};
 use std::time::Instant;
 
-/// Between two looks at a socket: about a microsecond.
+/// The number of spin-loop pauses between two polls of a socket: about a microsecond.
 const POLL_PAUSES: usize = 30;
 
-/// Long ones for COPY, whose batches take longer than others' searches.
+/// Chooses long scheduling turns for COPY, whose batches take longer than other sessions' searches.
 fn turns(message: &Message) -> Turns {
     let is_copy =
         |query: &str| query.trim_ascii_start().get(..4).is_some_and(|word| word.eq_ignore_ascii_case("copy"));
@@ -83,7 +83,7 @@ impl Session {
                     let executed = self.execute_portal(conn, &portal, rows_max).await;
                     self.extended(conn, executed).await
                 }
-                // Apart: room for all that they hold would be made for each message otherwise.
+                // Boxed, so that the common messages do not pay for the size of this future.
                 message => Box::pin(self.handle(conn, message)).await,
             };
             let handled = match handled {
@@ -105,10 +105,11 @@ impl Session {
         Ok(())
     }
 
-    /// Waits for the client, but not for ever: the server may stop, an idle session time out.
+    /// Waits for the client's next message, until the server shuts down or an idle timeout expires.
     async fn next_message(&mut self, conn: &mut Connection) -> Result<Option<Message>> {
         if let Some(message) = conn.input.message_at_hand()? {
-            // It may have been read ahead during the last one, and a strong read must see what was acknowledged until then.
+            // The message may have been read ahead during the previous one, and a strong read must see all writes acknowledged
+            // before it arrived.
             if std::mem::take(&mut conn.input.has_read) {
                 self.since = Instant::now();
             }
@@ -123,7 +124,7 @@ impl Session {
             return Ok(Some(message));
         }
         let idle_limit = match self.transaction.block {
-            // Its client may be busy on the node that it has reached.
+            // The client may be active on the node that it is connected to.
             Block::None if conn.input.is_forwarded => None,
             Block::Explicit => self.settings.timeout("idle_in_transaction_session_timeout").map(|limit| {
                 let message = "terminating connection due to idle-in-transaction timeout";
@@ -163,10 +164,10 @@ impl Session {
         message
     }
 
-    /// Asks the socket for a moment whether something has arrived, if that is likely and no other session gets messages.
+    /// Busy-polls the socket briefly, if a message is likely to arrive and no other session is active.
     fn poll_socket(&mut self, conn: &mut Connection) -> bool {
         let (limit, begun) = (self.settings.busy_poll(), Instant::now());
-        // Of an encrypted socket the runtime alone can read.
+        // Only the runtime can read from an encrypted socket.
         if limit.is_zero() || conn.encryption.is_some() || !self.busy_poll.wants(begun) {
             return false;
         }
@@ -180,20 +181,20 @@ impl Session {
         found
     }
 
-    /// A message has come, by a wait or by a poll.
+    /// Records the arrival of a message, after a wait or a poll.
     pub(super) fn hear(&mut self, waited: bool) {
         self.since = Instant::now();
         self.busy_poll.heard(&self.shared.talker, self.info.pid, self.since, waited);
     }
 
-    /// The end of a message of the extended protocol: after an error the others are skipped until Sync.
+    /// Finishes an extended-protocol message. After an error, further messages are skipped until Sync.
     async fn extended(&mut self, conn: &mut Connection, handled: Flow) -> Flow {
         self.skip_until_sync |= handled.is_err();
         handled?;
         conn.output.flush_if_full().await
     }
 
-    /// Messages that are rarer than those which `serve_messages` handles itself.
+    /// Handles the less common messages, which `serve_messages` does not handle itself.
     async fn handle(&mut self, conn: &mut Connection, message: Message) -> Flow {
         let extended = !matches!(
             message,
@@ -207,11 +208,11 @@ impl Session {
                 Ok(())
             }
             Message::Flush => conn.output.flush().await,
-            // Left over from a COPY that failed: its client did not know yet.
+            // Left over from a failed COPY, sent before the client saw the error.
             Message::CopyData(_) | Message::CopyDone | Message::CopyFail(_) => return Ok(()),
             Message::TakeOver(carried) => {
                 let taken = self.take_over(conn, &carried).await;
-                // Its client would take an error for the answer to something else.
+                // End the session, because the client would mistake an error for the response to another message.
                 return taken
                     .map_err(|error| Error::new(SqlState::ADMIN_SHUTDOWN, error.message().to_owned()));
             }
@@ -235,7 +236,7 @@ impl Session {
         }
     }
 
-    /// Sync: the implicit transaction of a pipeline ends here.
+    /// Handles Sync, which ends the implicit transaction of a pipeline.
     async fn sync(&mut self, conn: &mut Connection) -> Flow {
         self.skip_until_sync = false;
         if self.transaction.block == Block::Implicit
@@ -246,7 +247,7 @@ impl Session {
         self.ready(conn).await
     }
 
-    /// ReadyForQuery, and everything before it leaves.
+    /// Sends ReadyForQuery and flushes the output.
     pub(super) async fn ready(&mut self, conn: &mut Connection) -> Flow {
         self.info.interrupt.finish();
         self.tell(conn);

@@ -1,4 +1,4 @@
-//! The simple protocol: a string of statements, one implicit transaction around those that BEGIN does not take.
+//! The simple query protocol: runs a string of statements, in one implicit transaction unless BEGIN opens a block.
 
 use super::finished::Asked;
 use super::run::Step;
@@ -13,12 +13,12 @@ use quiver_wire::connection::Connection;
 use super::guard::ends_session;
 
 impl Session {
-    /// Q: runs all statements of a string, up to the first that fails.
+    /// Handles a Query message: runs its statements until one fails.
     pub(super) async fn simple_query(&mut self, conn: &mut Connection, query: String) -> Flow {
         self.info.begin_statement();
         self.info.set_query(&query);
         self.forget_run();
-        // As in PostgreSQL, the unnamed statement and portal go with every simple query.
+        // As in PostgreSQL, every simple query drops the unnamed statement and portal.
         self.statements.remove("");
         self.portals.remove("");
         let told = (conn.output.flushes, conn.output.buffer.len());
@@ -87,7 +87,7 @@ impl Session {
         Ok(())
     }
 
-    /// The tag of a statement; if it is the last of its implicit transaction, after that has been committed.
+    /// Sends a statement's command tag, after committing if the statement ends an implicit transaction.
     pub(super) async fn complete(&mut self, conn: &mut Connection, tag: &str, last: bool) -> Result<()> {
         self.count_run(tag);
         if last && self.transaction.block == Block::Implicit {

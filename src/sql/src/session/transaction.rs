@@ -18,17 +18,17 @@ use quiver_wire::notice::Notice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Where a session stands.
+/// A session's transaction state.
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
-    /// Open; `None` also in a failed block that has no savepoint to go back to.
+    /// The open transaction. It is also `None` in a failed block that has no savepoint to roll back to.
     pub txn: Option<Box<Txn>>,
     pub(super) block: Block,
     pub(super) failed: bool,
     savepoints: Vec<SavepointOfName>,
-    /// A query ran: the isolation level is settled.
+    /// Whether a query has run, after which the isolation level cannot change.
     pub(super) queried: bool,
-    /// Foreign keys that are to be checked at its end.
+    /// The checks that are deferred to the end of the transaction.
     pub(super) pending: PendingChecks,
     /// The deadline of the statement that ends an implicit transaction: building the indexes counts towards its timeout.
     pub(super) commit_deadline: Option<tokio::time::Instant>,
@@ -36,7 +36,7 @@ pub(crate) struct Transaction {
     limit: Option<TimeLimit>,
 }
 
-/// transaction_timeout, as long as the transaction is open.
+/// Enforces transaction_timeout while the transaction is open.
 #[derive(Debug)]
 struct TimeLimit {
     info: Arc<SessionInfo>,
@@ -66,26 +66,26 @@ impl Drop for TimeLimit {
 struct SavepointOfName {
     name: String,
     savepoint: Savepoint,
-    /// Advisory locks that were held to the end of the transaction then.
+    /// The position in the transaction-level advisory locks when the savepoint was set.
     advisory: usize,
-    /// Checks that were left then, and what SET CONSTRAINTS had said.
+    /// The deferred checks and SET CONSTRAINTS modes when the savepoint was set.
     pending: PendingChecks,
 }
 
-/// Who ends the transaction.
+/// The kind of transaction block, which determines what ends the transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Block {
-    /// There is none.
+    /// No transaction is open.
     #[default]
     None,
-    /// The end of the query string or Sync.
+    /// Ends with the query string or at Sync.
     Implicit,
-    /// COMMIT or ROLLBACK.
+    /// Ends with COMMIT or ROLLBACK.
     Explicit,
 }
 
 impl Transaction {
-    /// ReadyForQuery's letter.
+    /// The transaction status byte of ReadyForQuery.
     pub(super) fn status(&self) -> u8 {
         match self.block {
             Block::Explicit if self.failed => b'E',
@@ -104,13 +104,13 @@ impl Transaction {
         self.savepoints.len()
     }
 
-    /// Their names, the outermost first.
+    /// The names of the open savepoints, outermost first.
     pub(super) fn savepoint_names(&self) -> Vec<String> {
         self.savepoints.iter().map(|savepoint| savepoint.name.clone()).collect()
     }
 }
 
-/// 25P02.
+/// The error for a statement in a failed transaction block (25P02).
 pub(super) fn aborted() -> Error {
     Error::new(
         SqlState::IN_FAILED_SQL_TRANSACTION,
@@ -133,7 +133,7 @@ impl Session {
             .ok_or_else(|| Error::internal("a transaction that was just opened is gone"))
     }
 
-    /// Opens a transaction where there is none.
+    /// Opens a transaction. None may be open yet.
     pub(super) fn open(&mut self, block: Block, modes: TransactionModes) -> Result<()> {
         self.info.begin_transaction();
         self.settings.begin();
@@ -147,7 +147,7 @@ impl Session {
         for (name, value) in
             [("transaction_isolation", isolation_name), ("transaction_read_only", read_only_name)]
         {
-            // Mostly they are what they would be anyway, and nothing that looks at the settings need look again.
+            // The values rarely change, and skipping the update keeps everything that is cached from the settings valid.
             if !self.settings.with(name, |kept| kept == value) {
                 self.settings.set(name, value, SetScope::Local)?;
             }
@@ -175,7 +175,7 @@ impl Session {
         Ok(())
     }
 
-    /// Begins or ends the watch over an open transaction's time, as transaction_timeout says. One that runs goes on, as in PostgreSQL.
+    /// Starts or stops the timer for transaction_timeout. A running timer is not restarted, as in PostgreSQL.
     pub(super) fn limit_transaction(&mut self) {
         let limit =
             self.settings.timeout("transaction_timeout").filter(|_| self.transaction.block != Block::None);
@@ -274,7 +274,7 @@ impl Session {
         Ok(())
     }
 
-    /// Makes the open transaction read the past.
+    /// Makes the open transaction read as of a past time.
     pub(super) async fn read_as_of(&mut self, conn: &mut Connection, time: &SystemTime) -> Result<()> {
         if self.transaction.queried || self.transaction.depth() > 0 {
             return Err(Error::new(
@@ -293,7 +293,8 @@ impl Session {
         Ok(())
     }
 
-    /// COMMIT: the tag tells whether it was one. It returns when the transaction's new indexes are built.
+    /// Commits and returns the command tag, which is ROLLBACK for a failed block. Waits until the transaction's new indexes are
+    /// built.
     pub(super) async fn commit(&mut self, conn: &mut Connection) -> Result<&'static str> {
         if self.transaction.failed {
             self.rollback().await;
@@ -308,7 +309,7 @@ impl Session {
             return Ok("COMMIT");
         };
         self.seen = self.seen.max(txn.last_cut());
-        // A session that began on a follower writes here once that node leads.
+        // A session that began on a follower writes locally once that node becomes the leader.
         let writes_here = self.follower.is_some() && txn.has_writes();
         // A commit that builds indexes may take minutes, for which other notifications must not wait.
         let has_edits = txn.has_edits();
@@ -383,9 +384,9 @@ impl Session {
         self.portals.retain(|_, portal| portal.is_held());
     }
 
-    /// An error: an implicit transaction is over; a block waits for ROLLBACK or for a way back to its last savepoint.
+    /// Handles an error: rolls back an implicit transaction, or marks a block as failed until ROLLBACK or ROLLBACK TO SAVEPOINT.
     pub(super) async fn fail(&mut self) {
-        // The next message of a pipeline may have arrived while this one ran, so it must not use this one's cut.
+        // The next message of a pipeline may have arrived while this one ran, so it must not reuse this one's read snapshot.
         self.since = Instant::now();
         match self.transaction.block {
             Block::None => {}
@@ -398,7 +399,7 @@ impl Session {
         self.transaction.failed = true;
         let depth = self.transaction.depth();
         self.portals.retain(|_, portal| portal.is_held() || portal.depth < depth);
-        // Locks are given back at once, as in PostgreSQL.
+        // Locks are released immediately, as in PostgreSQL.
         let kept = self.transaction.savepoints.last().map_or(0, |last| last.advisory);
         self.info.advisory.lock().await.back_to(kept);
         match (self.transaction.savepoints.last(), &mut self.transaction.txn) {
@@ -442,7 +443,7 @@ impl Session {
         Ok(())
     }
 
-    /// ROLLBACK TO SAVEPOINT: also the way out of a failed block.
+    /// Runs ROLLBACK TO SAVEPOINT, which also recovers a failed block.
     pub(super) async fn rollback_to(&mut self, name: &str) -> Result<()> {
         self.require_block("ROLLBACK TO SAVEPOINT")?;
         let index = self.find_savepoint(name)?;
@@ -467,7 +468,7 @@ impl Session {
         })
     }
 
-    /// 25P01 outside of a block.
+    /// Fails with 25P01 outside a transaction block.
     pub(super) fn require_block(&self, what: &str) -> Result<()> {
         if self.transaction.block == Block::Explicit {
             return Ok(());
@@ -478,7 +479,7 @@ impl Session {
         ))
     }
 
-    /// COMMIT and ROLLBACK outside of a block do nothing and say so.
+    /// Warns that COMMIT or ROLLBACK has no effect outside a transaction block.
     pub(super) fn warn_without_block(&mut self) {
         if self.transaction.block != Block::Explicit {
             self.notices.push(Notice::warning(
@@ -532,7 +533,7 @@ impl Session {
         Box::pin(guarded(&mut conn.input, &info, &watch, txn.begin_statement())).await
     }
 
-    /// Keeps `is_superuser` true to the role that the session acts as.
+    /// Updates `is_superuser` to match the session's current role.
     pub(super) fn refresh_superuser(&self) {
         let catalog = self.visible_catalog();
         let superuser = is_superuser(&catalog, current_role(&catalog, &self.settings));
