@@ -1,8 +1,8 @@
 //! Searches lists over real embeddings and prints recall and speed for numbers of probes.
 //!
-//! `cargo run --release -p quiver-index --example lists -- FOLDER FILE [LISTS]`, where the folder is the one that the example
-//! `wordnet` takes. The file of lists is used if it exists, of whatever version, and written if it does not. Speeds are per second
-//! of CPU time where the system tells it (Linux).
+//! `cargo run --release -p quiver-index --example lists -- FOLDER FILE [LISTS]`, where the directory is the one that the example
+//! `wordnet` takes. The file of lists is used if it exists, whatever its version, and written if it does not. Speeds are per
+//! second of CPU time where the system reports it (Linux).
 
 use arrow::array::{AsArray, FixedSizeListArray};
 use arrow::datatypes::{DataType, Float16Type, Float32Type, Int32Type};
@@ -94,7 +94,7 @@ fn report(
     );
 }
 
-/// CPU seconds of this thread; of the clock where the system does not say.
+/// The CPU seconds of this thread, or wall-clock seconds if the system does not report them.
 fn thread_seconds() -> f64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     let nanoseconds = std::fs::read_to_string("/proc/thread-self/schedstat")

@@ -1,9 +1,10 @@
 //! Builds a graph over vectors in a flat file and prints recall and speed at each ef as JSON, for `bench/`.
 //!
-//! `sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION [METRIC]]`: the folder holds `base` and `queries` (f32, little-endian, row after row) and `truth` (i32, the ten
-//! nearest rows of each query). One thread searches; a speed is the best of three passes, by the clock,
-//! with passes at all other efs between them. Vectors and graph are files that are mapped, written in pieces like a server's, which Linux may keep in
-//! huge pages. With `hnsw_rs` as the quantization, that library builds and searches the graph.
+//! `sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION [METRIC]]`: the directory holds `base` and `queries` (f32, little-endian, row
+//! after row) and `truth` (i32, the ten nearest rows of each query). One thread searches. Each speed is the best of three passes
+//! in wall-clock time, with the passes for all other efs between them. The vectors and the graph are mapped files. They are
+//! written in pieces, as a server writes them, so that Linux may keep them in huge pages. With `hnsw_rs` as the quantization,
+//! that library builds and searches the graph.
 
 use hnsw_rs::prelude::Hnsw;
 use quiver_index::{
@@ -127,7 +128,7 @@ fn mapped(path: &Path, bytes: &[u8]) -> Result<Mapped, AnyError> {
     let mut file = File::create(path)?;
     bytes.chunks(PIECE_BYTES).try_for_each(|piece| file.write_all(piece))?;
     let mapped = Mapped::from_file(path)?;
-    // It stays as long as it is mapped.
+    // The deleted file's contents stay available while it is mapped.
     std::fs::remove_file(path)?;
     Ok(mapped)
 }

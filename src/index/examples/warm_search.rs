@@ -1,4 +1,4 @@
-//! A hundred searches in a graph that one thread has built, the same each time: what `bench/instructions` counts.
+//! Runs the same hundred searches in a graph that one thread has built, so that `bench/instructions` can count them.
 
 use quiver_index::{
     BuildControl, Effort, HnswGraph, HnswParams, Mapped, Metric, VectorColumn, VectorIndex, search_segment,
@@ -21,7 +21,7 @@ fn main() -> Result<(), AnyError> {
     HnswGraph::build(&column, Metric::L2, HnswParams::default(), None, &control, &mut graph)?;
     let graph = VectorIndex::open(Mapped::from_bytes(&graph))?;
     let queries: Vec<Vec<f32>> = (ROWS..ROWS + SEARCHES).map(vector).collect();
-    // The first one opens what is opened once.
+    // The first search does the one-time initialisation.
     measured(&column, &graph, &queries[..1]);
     println!("{} rows found", counted(&column, &graph, &queries));
     Ok(())

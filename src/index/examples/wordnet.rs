@@ -1,11 +1,10 @@
 //! Builds an index over real embeddings and prints recall and speed.
 //!
-//! `cargo run --release -p quiver-index --example wordnet -- FOLDER [THREADS [GRAPH [QUANTIZATION]]]`, where the folder holds
+//! `cargo run --release -p quiver-index --example wordnet -- FOLDER [THREADS [GRAPH [QUANTIZATION]]]`, where the directory holds
 //! `base.parquet`, `queries.parquet` (a column `embedding` of float16 or float32 lists) and
-//! `truth_l2_top100.parquet` (a column `neighbours` of int32 lists). Filters at random and filters on what the vectors mean
-//! are measured too, and searches within a distance. A graph file that exists is used, one
-//! that does not is written. Speeds are per second of CPU time where the system tells it (Linux), so that they
-//! mean something on a busy machine.
+//! `truth_l2_top100.parquet` (a column `neighbours` of int32 lists). It also measures random filters, filters that correlate with
+//! the vectors, and range searches. The graph file is used if it exists, and written if it does not. Speeds are per second of CPU
+//! time where the system reports it (Linux), so that they are meaningful on a busy machine.
 
 use arrow::array::{Array, AsArray, FixedSizeListArray};
 use arrow::datatypes::{DataType, Float16Type, Float32Type, Int32Type};
@@ -110,7 +109,7 @@ fn build(vectors: &VectorColumn, threads: usize, quantization: Quantization) -> 
     Ok(bytes)
 }
 
-/// CPU seconds of this thread; of the clock where the system does not say.
+/// The CPU seconds of this thread, or wall-clock seconds if the system does not report them.
 fn thread_seconds() -> f64 {
     let nanoseconds = std::fs::read_to_string("/proc/thread-self/schedstat")
         .ok()
@@ -118,7 +117,7 @@ fn thread_seconds() -> f64 {
     nanoseconds.map_or_else(wall_seconds, |ns| ns / 1e9)
 }
 
-/// CPU seconds of all threads of this process; of the clock where the system does not say.
+/// The CPU seconds of all threads of this process, or wall-clock seconds if the system does not report them.
 fn process_seconds() -> f64 {
     let ticks = std::fs::read_to_string("/proc/self/stat").ok().and_then(|text| {
         let fields: Vec<f64> = text.rsplit(')').next()?.split(' ').filter_map(|f| f.parse().ok()).collect();
@@ -166,7 +165,7 @@ fn report(
     );
 }
 
-/// How long it takes to find everything within some distances, with codes and without.
+/// Reports the time of range searches for several distances, with and without codes.
 fn report_ranges(
     vectors: &VectorColumn,
     graph: &VectorIndex,

@@ -1,7 +1,7 @@
 //! The BM25 index of one segment's texts: its file, how it is built and merged, its statistics and its search.
 //!
-//! A file holds term frequencies and text lengths, and no scores. It is therefore valid for any parameters and for any statistics of the
-//! table, which a query supplies through a [`Scorer`].
+//! A file holds term frequencies and text lengths, and no scores. It is therefore valid for any parameters and for any statistics
+//! of the table, which a query supplies through a [`Scorer`].
 
 mod builder;
 mod dictionary;

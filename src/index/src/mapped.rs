@@ -75,7 +75,8 @@ impl Mapped {
         Mapped { owner, bytes }
     }
 
-    /// A part of the bytes, which shares them. Returns `None` if the range is out of bounds or does not start at a multiple of 64.
+    /// A part of the bytes, which shares them. Returns `None` if the range is out of bounds or does not start at a multiple of
+    /// 64.
     pub fn part(&self, range: Range<usize>) -> Option<Mapped> {
         let is_aligned = range.start.is_multiple_of(align_of::<Line>());
         let bytes: *const [u8] = self.get(range).filter(|_| is_aligned)?;
@@ -152,15 +153,16 @@ impl Mapped {
 
 /// Reads a piece of a mapped file into huge pages, if the kernel and the file system can.
 ///
-/// The advice goes to a second, temporary mapping. On the lasting one, it would make each later miss read megabytes for a single vector.
+/// The advice goes to a second, temporary mapping. On the lasting one, it would make each later miss read megabytes for a single
+/// vector.
 #[cfg(target_os = "linux")]
 fn preload(piece: &[u8]) {
     const HUGE_PAGE_BYTES: usize = 2 << 20;
     if piece.len() < HUGE_PAGE_BYTES {
         return;
     }
-    // SAFETY: with an old size of 0, `mremap` duplicates a shared mapping and leaves it as it is. Only the kernel touches the duplicate,
-    // and it reports a failed read as an error instead of a signal.
+    // SAFETY: with an old size of 0, `mremap` duplicates a shared mapping and leaves it as it is. Only the kernel touches the
+    // duplicate, and it reports a failed read as an error instead of a signal.
     unsafe {
         let second = libc::mremap(piece.as_ptr().cast_mut().cast(), 0, piece.len(), libc::MREMAP_MAYMOVE);
         if second != libc::MAP_FAILED {
@@ -292,7 +294,8 @@ mod tests {
         let other = dir.path().join("other");
         std::fs::write(&other, vec![5; BYTES]).unwrap();
         let other = Mapped::from_file(&other).unwrap();
-        // By nothing; in the last page; in the middle of a page; at the border of one; to nothing. With zeros at the end, and without.
+        // By nothing; in the last page; in the middle of a page; at the border of one; to nothing. With zeros at the end, and
+        // without.
         for end in [0, 10] {
             for left in [BYTES, BYTES - 1, BYTES - end - 1, 50_000, 40_960, 1, 0] {
                 let mut content = vec![7; BYTES];

@@ -1,8 +1,8 @@
 //! MaxSim, the distance between two lists of vectors, and its search in one segment.
 //!
 //! An ordinary index holds the *items*, which are the vectors of all rows. The nearest items of each query vector name candidate
-//! rows, and the most promising of these get their exact distance. If half as many items would have missed one of the best rows, the
-//! search is repeated with more: a frequent word has thousands of items that are about equally near.
+//! rows, and the most promising of these get their exact distance. If half as many items would have missed one of the best rows,
+//! the search is repeated with more: a frequent word has thousands of items that are about equally near.
 
 mod file;
 mod ranged;

@@ -15,8 +15,8 @@ pub enum Metric {
     Cosine,
     /// Sum of absolute differences, `<+>`.
     L1,
-    /// One minus the share of ones that two vectors of zeros and ones have in common, `<%>`. (Their Hamming distance, `<~>`, is the
-    /// square of L2.)
+    /// One minus the share of ones that two vectors of zeros and ones have in common, `<%>`. (Their Hamming distance, `<~>`, is
+    /// the square of L2.)
     Jaccard,
 }
 

@@ -1,8 +1,8 @@
 //! Reads scattered vectors of a mapped file that is not all in the page cache.
 //!
 //! A page fault waits for the disk, and the kernel reads hundreds of kilobytes around it, which push the indexes out of the page
-//! cache. If the pages are requested beforehand, they arrive concurrently and nothing else is read. A request costs a system call,
-//! so a file gets requests only for a while after a read of it has waited for the disk.
+//! cache. If the pages are requested beforehand, they arrive concurrently and nothing else is read. A request costs a system
+//! call, so a file gets requests only for a while after a read of it has waited for the disk.
 
 use crate::VectorColumn;
 use std::cell::Cell;

@@ -1,9 +1,9 @@
 //! One-byte codes for rows that are added incrementally. They give guaranteed bounds that exclude most rows from an exact search.
 //! Each row has its own scale, so no ranges have to be learned from other rows first.
 //!
-//! A row `v` is `scale * code + error` with codes from -127 to 127, and a query `q` is `unit * rounded + rest`. The product `v .
-//! q` is therefore `scale * unit * (code . rounded)`, with an error of at most `|scale * code| * |rest| + |error| * |q|`. The
-//! high nibbles form a coarser code with a larger error. They are read first, because they usually exclude most rows.
+//! A row `v` is `scale * code + error` with codes from -127 to 127, and a query `q` is `unit * rounded + rest`. The product
+//! `v . q` is therefore `scale * unit * (code . rounded)`, with an error of at most `|scale * code| * |rest| + |error| * |q|`.
+//! The high nibbles form a coarser code with a larger error. They are read first, because they usually exclude most rows.
 
 use crate::{Metric, distance};
 use std::ops::Range;
@@ -333,7 +333,7 @@ impl AskedCodes {
             length: length.sqrt() as f32 * (1.0 + f32::EPSILON),
             rest: rest.sqrt() as f32 * (1.0 + f32::EPSILON),
             inverse: (1.0 / length.sqrt()) as f32,
-            // The error of a sum over at least sixteen lanes, which is how all kernels add.
+            // All kernels add in at least eight lanes, and each addition loses at most half an epsilon.
             relative: (query.len() as f32 / 16.0 + 16.0) * f32::EPSILON,
         })
     }

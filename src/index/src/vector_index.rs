@@ -52,8 +52,8 @@ pub struct Rival {
     pub looked_from: f64,
     /// The number of rows that have passed the filter in those segments, or 0 if it is unknown.
     pub rows_passed: u64,
-    /// Whether those segments belong to other shards or partitions. The traversal then keeps more of a margin, so that the recall stays near
-    /// that of PostgreSQL, which searches each partition in full.
+    /// Whether those segments belong to other shards or partitions. The traversal then keeps more of a margin, so that the recall
+    /// stays near that of PostgreSQL, which searches each partition in full.
     pub is_of_other_shards: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Inverts texts in memory and writes them as a BM25 file. Larger inputs are built in several runs, which are [merged](super::merge()).
+//! Inverts texts in memory and writes them as a BM25 file. Larger inputs are built in several runs, which are
+//! [merged](super::merge()).
 
 use super::encoding::{Input, put_posting};
 use super::postings::Posting;

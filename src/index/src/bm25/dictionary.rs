@@ -24,7 +24,8 @@ pub(super) struct PageWriter {
 }
 
 impl PageWriter {
-    /// Adds a term. Unless its postings are short, they are written at `offset` in the file, directly after those of the previous term.
+    /// Adds a term. Unless its postings are short, they are written at `offset` in the file, directly after those of the previous
+    /// term.
     pub(super) fn add(&mut self, term: &[u8], count: u32, postings: &[u8], offset: u64) {
         if self.terms == 0 {
             self.bytes.clear();

@@ -134,7 +134,8 @@ impl Bm25Index {
         Ok(())
     }
 
-    /// The directory from which an [`Excerpt`](super::Excerpt) knows the ranges of terms: the file without its postings, pages and lengths.
+    /// The directory from which an [`Excerpt`](super::Excerpt) knows the ranges of terms: the file without its postings, pages
+    /// and lengths.
     pub fn range_directory(&self) -> Vec<u8> {
         [&MAGIC[..], &self.bytes[self.directory.start..]].concat()
     }

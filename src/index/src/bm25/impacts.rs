@@ -1,7 +1,7 @@
 //! The upper bound of a block's scores, in a form that holds for any parameters and any average length.
 //!
-//! A block stores a few pairs of a frequency and a length, called impacts. For each of its postings, some impact has at least its frequency and
-//! at most its length. A query evaluates its own formula on the impacts.
+//! A block stores a few pairs of a frequency and a length, called impacts. For each of its postings, some impact has at least its
+//! frequency and at most its length. A query evaluates its own formula on the impacts.
 
 use super::score::Formula;
 

@@ -1,7 +1,8 @@
 //! The exact statistics of the rows that a snapshot sees in a file, without a scan of postings for each query.
 //!
-//! The file counts dead rows, too. An index therefore remembers the last set of visible rows that it was asked about, the counts for that set,
-//! and a log of the rows in which consecutive sets differed. A term's count is brought up to date by looking up only the rows in the log.
+//! The file counts dead rows, too. An index therefore remembers the last set of visible rows that it was asked about, the counts
+//! for that set, and a log of the rows in which consecutive sets differed. A term's count is brought up to date by looking up
+//! only the rows in the log.
 
 use super::dictionary::Entry;
 use super::file::Bm25Index;

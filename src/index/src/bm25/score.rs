@@ -31,7 +31,8 @@ pub struct Bm25Parameters {
 
 impl Eq for Bm25Parameters {}
 
-/// The parameters are stored as bits, because a float may lose its last place in JSON, and all nodes must compute the same scores.
+/// The parameters are stored as bits, because a float may lose its last place in JSON, and all nodes must compute the same
+/// scores.
 impl From<Bm25Parameters> for [u64; 2] {
     fn from(Bm25Parameters { k1, b }: Bm25Parameters) -> Self {
         [k1.to_bits(), b.to_bits()]
@@ -138,7 +139,8 @@ impl Scorer {
         Scorer { terms, weights, formula: Formula { base: k1 * (1.0 - b), slope: k1 * b / average, rounder } }
     }
 
-    /// The score of several texts that count as one document, such as the items of an array. It is zero if they have none of the terms.
+    /// The score of several texts that count as one document, such as the items of an array. It is zero if they have none of the
+    /// terms.
     pub fn score_texts<'a>(
         &self,
         tokenizer: &dyn Tokenizer,
@@ -160,14 +162,14 @@ impl Scorer {
 
 /// Computes `weight * frequency / (frequency + base + slope * length)`.
 ///
-/// Every operation is monotonic in its one variable operand, also after rounding. The result for a higher frequency or a shorter text is
-/// therefore never lower, and bounds need no safety margin.
+/// Every operation is monotonic in its one variable operand, also after rounding. The result for a higher frequency or a shorter
+/// text is therefore never lower, and bounds need no safety margin.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Formula {
     base: f64,
     slope: f64,
-    /// A power of two above the highest possible score. Adding and subtracting it rounds a contribution to a multiple of its last place.
-    /// Sums of such multiples are exact, so they do not depend on the order in which a search visits the terms.
+    /// A power of two above the highest possible score. Adding and subtracting it rounds a contribution to a multiple of its last
+    /// place. Sums of such multiples are exact, so they do not depend on the order in which a search visits the terms.
     rounder: f64,
 }
 

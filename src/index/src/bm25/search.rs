@@ -1,7 +1,8 @@
 //! The exact top k of a BM25 file, by block-max MaxScore over windows of rows.
 //!
-//! In each window, the terms whose bounds together cannot beat the k-th score so far are optional: a row that has only those cannot be a result.
-//! The postings of the other, essential terms are scored in bulk. The rows that may still win are then looked up in the optional terms.
+//! In each window, the terms whose bounds together cannot beat the k-th score so far are optional: a row that has only those
+//! cannot be a result. The postings of the other, essential terms are scored in bulk. The rows that may still win are then looked
+//! up in the optional terms.
 
 use super::file::{Bm25Index, Lengths};
 use super::impacts::least_penalty;
@@ -321,8 +322,9 @@ impl<'a> Cursor<'a> {
         bound
     }
 
-    /// Scores the allowed postings in the window. A block is skipped if none of its rows can exceed the threshold even with `other_bounds`.
-    /// Another term may still make such a row a candidate, but its incomplete score cannot exceed the threshold either.
+    /// Scores the allowed postings in the window. A block is skipped if none of its rows can exceed the threshold even with
+    /// `other_bounds`. Another term may still make such a row a candidate, but its incomplete score cannot exceed the threshold
+    /// either.
     #[inline]
     fn score(
         &mut self,
@@ -351,7 +353,8 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// Adds the term's contribution to the candidates, and removes those that cannot exceed the threshold even with `later_bounds`.
+    /// Adds the term's contribution to the candidates, and removes those that cannot exceed the threshold even with
+    /// `later_bounds`.
     fn look_up(&mut self, candidates: &mut Vec<Match>, later_bounds: f64, threshold: f64) -> Result<()> {
         let (mut block, mut kept) = (self.first_block, 0);
         for at in 0..candidates.len() {

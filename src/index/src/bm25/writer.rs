@@ -8,11 +8,12 @@ use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState};
 use std::io::Write;
 use std::sync::Arc;
 
-/// In the lengths that a writer is given: the text is NULL.
+/// Marks a NULL text in the lengths that a writer is given.
 pub(super) const NO_TEXT: u32 = u32::MAX;
-/// What a build reserves memory as.
+/// The label of a build's memory reservations.
 pub(super) const BUILD: &str = "building a BM25 index";
-/// The most bytes for a row while a file is written: its posting of the current term, that posting's encoding, and its stored length.
+/// The most bytes for a row while a file is written: its posting of the current term, that posting's encoding, and its stored
+/// length.
 const ROW_BYTES: usize = 8 + 8 + 2;
 
 /// A file that is being written.

@@ -1,4 +1,4 @@
-//! What codes rule out never belongs to the answer: pruned answers and ranges against comparing everything.
+//! Tests that codes never exclude a result, by comparing pruned searches and range searches with a full scan.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -24,7 +24,7 @@ fn graph(vectors: &VectorColumn, metric: Metric, only: Option<&RowSet>) -> HnswG
     HnswGraph::open(Mapped::from_bytes(out)).unwrap()
 }
 
-/// Rows of every kind: NULLs, zeros, copies, strays, and vectors far from zero that are close to each other.
+/// Rows of every kind: NULLs, zeros, duplicates, outliers, and vectors far from zero that are close to each other.
 fn rows(rng: &mut StdRng, count: usize, dim: usize, offset: f32) -> Vec<Option<Vec<f32>>> {
     let mut rows: Vec<Option<Vec<f32>>> = Vec::new();
     for _ in 0..count {
@@ -42,7 +42,7 @@ fn rows(rng: &mut StdRng, count: usize, dim: usize, offset: f32) -> Vec<Option<V
     rows
 }
 
-/// What a range should find, one row after the other.
+/// Computes the expected result of a range search by comparing every row.
 fn brute(
     vectors: &VectorColumn,
     metric: Metric,

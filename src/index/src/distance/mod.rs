@@ -1,5 +1,6 @@
-//! Distance kernels: the best the CPU has, chosen once at first use. Both slices of a pair have the same
-//! length; of a longer one the rest is ignored. Knows no metric, file or graph.
+//! The distance kernels. The best implementation for the CPU is chosen once, at first use.
+//!
+//! Both slices of a pair should have the same length. The excess of a longer one is ignored.
 
 mod portable;
 pub(crate) mod tile;
@@ -16,16 +17,16 @@ pub(crate) use portable::widen;
 
 type F32Kernel = unsafe fn(&[f32], &[f32]) -> f32;
 type IntegerKernel = unsafe fn(&[u8], &[i8]) -> i32;
-/// One query and four vectors of as many numbers.
+/// A kernel for one query and four vectors of the same length.
 type FourKernel = unsafe fn([&[u8]; 4], &[i8]) -> [i32; 4];
 type ShortKernel = unsafe fn([&[u8]; 4], &[u8]) -> [i16; 4];
 type CosineKernel = unsafe fn(&[f32], &[f32]) -> (f32, f32, f32);
-/// Rows of f16, given as their bits.
+/// A kernel for rows of f16, given as their bits.
 type F16Kernel = unsafe fn(&[f32], &[u16]) -> f32;
 type F16CosineKernel = unsafe fn(&[f32], &[u16]) -> (f32, f32, f32);
 
-/// One implementation of every kernel. They are `unsafe fn` because each may need CPU features; a value of
-/// this type is only made where those were found.
+/// One implementation of every kernel. They are `unsafe fn` because each may need CPU features. A value of
+/// this type is only used after those features have been detected.
 struct Kernels {
     name: &'static str,
     l2_squared: F32Kernel,
@@ -81,7 +82,7 @@ fn kernels() -> &'static Kernels {
     CHOSEN.get_or_init(|| available().last().copied().unwrap_or(&PORTABLE))
 }
 
-/// What this CPU can run, the best last.
+/// Returns the implementations that this CPU can run, the best last.
 fn available() -> Vec<&'static Kernels> {
     #[cfg(target_arch = "x86_64")]
     return [&PORTABLE].into_iter().chain(x86::available()).collect();
@@ -125,7 +126,7 @@ pub fn l1(a: &[f32], b: &[f32]) -> f32 {
     unsafe { (kernels().l1)(a, b) }
 }
 
-/// `(a·b, a·a, b·b)` in one pass: what a cosine needs.
+/// Computes `(a·b, a·a, b·b)` in one pass, for a cosine.
 #[inline]
 pub fn dot_and_norms(a: &[f32], b: &[f32]) -> (f32, f32, f32) {
     let (a, b) = same_length(a, b);
@@ -173,7 +174,7 @@ pub fn hamming(a: &[u8], b: &[u8]) -> u32 {
     unsafe { (kernels().hamming)(a, b) }
 }
 
-/// How many bits are ones in both, and how many in at least one: what a Jaccard distance needs.
+/// Counts the bits that are set in both vectors and those set in at least one, for a Jaccard distance.
 #[inline]
 pub fn common_bits(a: &[u8], b: &[u8]) -> (u32, u32) {
     let (a, b) = same_length(a, b);
@@ -200,8 +201,8 @@ pub fn dot_u8_i8(codes: &[u8], query: &[i8]) -> i32 {
     unsafe { (kernels().dot_u8_i8)(codes, query) }
 }
 
-/// [`dot_u8_i8`] of four vectors and one query, which costs less than four times one. Of longer vectors the rest is ignored; all are
-/// taken for as long as the shortest.
+/// [`dot_u8_i8`] of four vectors and one query, which is faster than four separate calls. All slices are cut to the length of the
+/// shortest.
 #[inline]
 pub fn dot4_u8_i8(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     let len = codes.iter().fold(query.len(), |len, codes| len.min(codes.len()));
@@ -209,14 +210,14 @@ pub fn dot4_u8_i8(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     unsafe { (kernels().dot4_u8_i8)(codes.map(|codes| &codes[..len]), &query[..len]) }
 }
 
-/// As much of a plane as there is a query for, and the query of just that much.
+/// Cuts a plane and a query to the same number of values. Each byte of the plane holds `in_byte` values.
 fn same_values<'a, 'b>(plane: &'a [u8], query: &'b [i8], in_byte: usize) -> (&'a [u8], &'b [i8]) {
     let len = plane.len().min(query.len() / in_byte);
     (&plane[..len], &query[..len * in_byte])
 }
 
-/// The inner product of a plane of one-bit numbers and a quantised query. Of a plane of `n` bytes, bit `i` of byte `j` is
-/// dimension `i * n + j`: a register full of bytes, shifted and masked, meets a stretch of the query as it lies.
+/// The inner product of a plane of one-bit numbers and a quantised query. In a plane of `n` bytes, bit `i` of byte `j` is
+/// dimension `i * n + j`. A shifted and masked register of the plane therefore lines up with a contiguous part of the query.
 #[inline]
 pub fn dot_u1_i8(plane: &[u8], query: &[i8]) -> i32 {
     let (plane, query) = same_values(plane, query, 8);
@@ -224,7 +225,7 @@ pub fn dot_u1_i8(plane: &[u8], query: &[i8]) -> i32 {
     unsafe { (kernels().dot_u1_i8)(plane, query) }
 }
 
-/// As [`dot_u1_i8`], of two-bit numbers: the `i`th lowest of byte `j` of `n` is dimension `i * n + j`.
+/// As [`dot_u1_i8`], for two-bit numbers. In a plane of `n` bytes, the `i`th lowest number of byte `j` is dimension `i * n + j`.
 #[inline]
 pub fn dot_u2_i8(plane: &[u8], query: &[i8]) -> i32 {
     let (plane, query) = same_values(plane, query, 4);
@@ -232,7 +233,8 @@ pub fn dot_u2_i8(plane: &[u8], query: &[i8]) -> i32 {
     unsafe { (kernels().dot_u2_i8)(plane, query) }
 }
 
-/// As [`dot_u1_i8`], of four-bit numbers: the lower half of byte `j` of `n` is dimension `j`, the upper `n + j`.
+/// As [`dot_u1_i8`], for four-bit numbers. In a plane of `n` bytes, the low nibble of byte `j` is dimension `j`, and its high
+/// nibble is dimension `n + j`.
 #[inline]
 pub fn dot_u4_i8(plane: &[u8], query: &[i8]) -> i32 {
     let (plane, query) = same_values(plane, query, 2);
@@ -240,7 +242,7 @@ pub fn dot_u4_i8(plane: &[u8], query: &[i8]) -> i32 {
     unsafe { (kernels().dot_u4_i8)(plane, query) }
 }
 
-/// [`dot_u4_i8`] of four planes and one query. All are taken for as long as the shortest.
+/// [`dot_u4_i8`] of four planes and one query. All slices are cut to the length of the shortest.
 #[inline]
 pub fn dot4_u4_i8(planes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     let len = planes.iter().fold(query.len() / 2, |len, plane| len.min(plane.len()));
@@ -248,8 +250,8 @@ pub fn dot4_u4_i8(planes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     unsafe { (kernels().dot4_u4_i8)(planes.map(|plane| &plane[..len]), &query[..2 * len]) }
 }
 
-/// The inner products of four vectors of bytes, whose high nibbles lie in a first plane as [`dot_u4_i8`] has it and whose lower ones in a second,
-/// and one query of as many bytes. All vectors are taken for as long as the shortest, which has an even length.
+/// The inner products of one query with four byte vectors that are stored as two planes in the layout of [`dot_u4_i8`], first the
+/// high nibbles and then the low nibbles. All slices are cut to the length of the shortest, which must be even.
 #[inline]
 pub fn dot4_nibbles_i8(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     let len = codes.iter().fold(query.len(), |len, codes| len.min(codes.len())) / 2 * 2;
@@ -257,7 +259,7 @@ pub fn dot4_nibbles_i8(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     unsafe { (kernels().dot4_nibbles_i8)(codes.map(|codes| &codes[..len]), &query[..len]) }
 }
 
-/// Puts the upper and the low nibbles of a vector of bytes into two planes half as long, as [`dot_u4_i8`] has them.
+/// Splits a vector of bytes into the planes of its high and low nibbles. Each is half as long, in the layout of [`dot_u4_i8`].
 pub(crate) fn split_halves(bytes: &[u8], upper: &mut [u8], lower: &mut [u8]) {
     let (first, second) = bytes.split_at(bytes.len() / 2);
     for (((upper, lower), a), b) in upper.iter_mut().zip(lower).zip(first).zip(second) {
@@ -274,7 +276,8 @@ pub fn l1_u8(a: &[u8], b: &[u8]) -> i32 {
     unsafe { (kernels().l1_u8)(a, b) }
 }
 
-/// Scores the rows of a tile against the columns of a panel. Returns one bit for each score, which is set if it is below its limit.
+/// Scores the rows of a tile against the columns of a panel. Returns one bit for each score, which is set if it is below its
+/// limit.
 #[inline]
 pub(crate) fn score_tile(
     rows: &TileRows<'_>,
@@ -286,7 +289,8 @@ pub(crate) fn score_tile(
     unsafe { (kernels().score_tile)(rows, panel, terms, scores) }
 }
 
-/// The wrapped products of four [short codes](tile) with another one, from which the bias is removed. The length is a multiple of 32.
+/// The wrapped products of four [short codes](tile) with another one, from which the bias is removed. The length is a multiple of
+/// 32.
 #[inline]
 pub(crate) fn dot4_short(codes: [&[u8]; 4], other: &[u8]) -> [i16; 4] {
     // SAFETY: as in `score_tile`.
@@ -300,23 +304,23 @@ pub(crate) fn insert_sorted(sorted: &mut [u64], number: u64) -> usize {
     unsafe { (kernels().insert_sorted)(sorted, number) }
 }
 
-/// To the nearest whole number, ties to even, for numbers up to four million: beyond that an f32 has no place for a fraction. Without SSE
-/// 4.1, which not every x86 has, the function of the standard library is a call.
+/// Rounds to the nearest whole number, with ties to even. It is valid up to four million, beyond which the sum leaves the range
+/// that `WHOLE` relies on. The standard library's function compiles to a call without SSE 4.1, which not every x86 CPU has.
 #[inline(always)]
 pub(crate) fn round_even(value: f32) -> f32 {
     (value + WHOLE) - WHOLE
 }
 
-/// The lowest byte of a whole number from -128 to 255, without a conversion that has to look for numbers out of range.
+/// Returns the lowest byte of a whole number from -128 to 255, without the range checks of a cast.
 #[inline(always)]
 pub(crate) fn whole_byte(whole: f32) -> u8 {
     (whole + WHOLE).to_bits() as u8
 }
 
-/// 1.5 * 2^23: what is added to it loses its fraction, and stands in its lowest bits.
+/// 1.5 * 2^23. A number that is added to it loses its fraction, and ends up in the lowest bits of the sum.
 const WHOLE: f32 = 12_582_912.0;
 
-/// Asks the CPU to fetch the first 2 KiB of `data` into its second cache: more lines can be on their way there than to the first.
+/// Prefetches the first 2 KiB of `data` into the L2 cache, which allows more outstanding requests than the L1 cache.
 #[inline(always)]
 pub(crate) fn prefetch<T>(data: &[T]) {
     prefetch_at(data, 0, data.len());

@@ -1,5 +1,5 @@
-//! Kernels for AArch64, where NEON is always there. Compared with the portable ones under emulation by `scripts/neon`; never timed on
-//! such a CPU.
+//! Kernels for AArch64, which always has NEON. `scripts/neon` compares them with the portable kernels under emulation. Their
+//! speed has not been measured on such a CPU.
 
 use super::portable::widen;
 use super::{Kernels, PORTABLE};
@@ -32,10 +32,10 @@ pub(super) fn available() -> Vec<&'static Kernels> {
 }
 
 /// # Safety
-/// Four numbers lie there; no alignment is needed.
+/// `from` must point to four readable numbers. No alignment is needed.
 #[target_feature(enable = "neon")]
 unsafe fn load(from: *const f32) -> float32x4_t {
-    // SAFETY: as promised.
+    // SAFETY: the caller guarantees that four numbers are readable.
     unsafe { vld1q_f32(from) }
 }
 
@@ -44,7 +44,8 @@ unsafe fn load(from: *const f32) -> float32x4_t {
 #[target_feature(enable = "neon")]
 unsafe fn load_f16(from: *const u16) -> float32x4_t {
     let wide: float32x4_t;
-    // SAFETY: as promised; the instruction, for which there is no stable function, changes one register.
+    // SAFETY: the caller guarantees that four numbers are readable. The instruction, which has no stable intrinsic, changes only
+    // one register.
     unsafe {
         let halves = vld1_u16(from);
         asm!("fcvtl {0:v}.4s, {1:v}.4h", out(vreg) wide, in(vreg) halves, options(pure, nomem, nostack, preserves_flags));
@@ -101,7 +102,7 @@ kernels!(l1, l1_f16, |acc, x, y| vaddq_f32(acc, vabdq_f32(x, y)), |p, q| (p - q)
 fn dot_and_norms_f16(a: &[f32], b: &[u16]) -> (f32, f32, f32) {
     let len = a.len().min(b.len());
     let whole = len - len % LANES;
-    // Two chains each: what rounding is allowed for counts on at least eight lanes.
+    // Each sum has two chains, because the bounds of rounding errors assume at least eight lanes.
     let [mut ab, mut aa, mut bb] = [[vdupq_n_f32(0.0); 2]; 3];
     for (turn, at) in (0..whole).step_by(LANES).enumerate() {
         // SAFETY: at + LANES <= whole <= both lengths.
@@ -128,7 +129,7 @@ fn dot_packed<const WIDTH: i32>(plane: &[u8], query: &[i8]) -> i32 {
         for stretch in 0..8 / WIDTH as usize {
             // SAFETY: each stretch of the query is as long as the plane.
             let y = unsafe { vld1q_s8(query.as_ptr().add(stretch * len + at)) };
-            // Below 16, so the sign does not matter.
+            // The values are below 16, so they can be treated as signed.
             let x = vreinterpretq_s8_u8(vandq_u8(bytes, mask));
             sum = vpadalq_s16(sum, vmull_s8(vget_low_s8(x), vget_low_s8(y)));
             sum = vpadalq_s16(sum, vmull_high_s8(x, y));
@@ -148,7 +149,7 @@ fn dot4_nibbles_i8(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     super::portable::of_halves(codes, query, |planes, query| dot4_u4_i8(planes, query))
 }
 
-/// The ones of 16 bytes, as two numbers.
+/// Counts the set bits of 16 bytes, as two partial sums.
 #[target_feature(enable = "neon")]
 fn ones(bytes: uint8x16_t) -> uint64x2_t {
     vpaddlq_u32(vpaddlq_u16(vpaddlq_u8(vcntq_u8(bytes))))

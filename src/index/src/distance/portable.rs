@@ -1,9 +1,9 @@
-//! Kernels in plain Rust: for CPUs without the others, and what the others are tested against.
+//! Kernels in plain Rust. They serve CPUs without SIMD kernels, and are the reference in the tests of those.
 
 /// Independent sums, so that the compiler may use whatever vector registers the target has.
 const LANES: usize = 16;
 
-/// An f16, given as its bits.
+/// Converts an f16, given as its bits, to f32.
 #[inline(always)]
 pub(crate) fn widen(half: u16) -> f32 {
     half::f16::from_bits(half).to_f32_const()
@@ -54,7 +54,7 @@ pub(crate) fn dot_and_norms_f16(a: &[f32], b: &[u16]) -> (f32, f32, f32) {
     (dot_f16(a, b), dot(a, a), fold(a, b, widen, |_, y| y * y))
 }
 
-/// Adds up what `count` says of each word of both, the last one filled up with zeros.
+/// Calls `count` with each pair of 64-bit words, and then with each pair of remaining bytes.
 #[inline(always)]
 fn fold_words(a: &[u8], b: &[u8], mut count: impl FnMut(u64, u64)) {
     let ((words_a, rest_a), (words_b, rest_b)) = (a.as_chunks::<8>(), b.as_chunks::<8>());
@@ -104,7 +104,7 @@ pub(crate) fn dot4_u4_i8(planes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     planes.map(|plane| dot_packed::<4>(plane, query))
 }
 
-/// The products of both planes of each, by `four`.
+/// Computes the products of whole codes by applying the kernel `four` to their planes of high and low nibbles.
 #[inline(always)]
 pub(crate) fn of_halves(
     codes: [&[u8]; 4],
@@ -121,7 +121,7 @@ pub(crate) fn dot4_nibbles_i8(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     of_halves(codes, query, dot4_u4_i8)
 }
 
-/// [`dot_packed`] of the bytes from `start` on: what is left when vector registers have taken the rest.
+/// [`dot_packed`] of the bytes from `start` on, for the tail that a SIMD kernel leaves.
 #[inline]
 pub(crate) fn dot_packed_from<const WIDTH: i32>(plane: &[u8], query: &[i8], start: usize) -> i32 {
     if start == plane.len() {

@@ -1,8 +1,8 @@
 //! The operands of the matrix product that a batch build uses, and its portable kernels.
 //!
-//! A *short code* has components of at most [`COMPONENT_MAX`] and a squared length of at most `i16::MAX`. The inner product of two
-//! such codes fits in 16 bits, so a kernel can let its 16-bit sums wrap and never has to widen them. That halves the multiplications
-//! on AVX2.
+//! A *short code* has components of at most [`COMPONENT_MAX`] and a squared length of at most `i16::MAX`. The inner product of
+//! two such codes fits in 16 bits, so a kernel can let its 16-bit sums wrap and never has to widen them. That halves the
+//! multiplications on AVX2.
 
 /// The rows of one tile of the product.
 pub(crate) const ROWS: usize = 4;

@@ -1,7 +1,8 @@
-//! Kernels for x86-64: AVX2 with FMA and F16C, AVX-512, AVX-512 with VNNI for the quantised inner product, and with VPOPCNTDQ for bits.
+//! Kernels for x86-64: AVX2 with FMA and F16C, AVX-512, AVX-512 with VNNI for the quantised inner product, and with VPOPCNTDQ for
+//! bits.
 //!
-//! Every function is called on a CPU that has the features it is compiled for, with slices of one length, or of lengths that belong together;
-//! the loads stay below them.
+//! Every function must be called on a CPU that has the features it is compiled for, with slices of equal or corresponding
+//! lengths. The loops stay within those lengths.
 
 use super::Kernels;
 use std::arch::x86_64::*;
@@ -76,15 +77,15 @@ const AVX512_BITS: Kernels = Kernels {
     ..AVX512_VNNI
 };
 
-/// What this CPU can run, the best last.
+/// Returns the implementations that this CPU can run, the best last.
 pub(super) fn available() -> Vec<&'static Kernels> {
     let mut found: Vec<&'static Kernels> = Vec::new();
-    // All that have the first have the others.
+    // In practice, every CPU with AVX2 also has these features.
     let has_more = || is_x86_feature_detected!("f16c") && is_x86_feature_detected!("popcnt");
     if is_x86_feature_detected!("avx2") && is_x86_feature_detected!("fma") && has_more() {
         found.push(&AVX2);
     }
-    // All that have the second have the first.
+    // The AVX-512 sets include AVX2 kernels. In practice, every CPU with AVX-512 has AVX2.
     if !found.is_empty() && is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512bw") {
         found.push(&AVX512);
         if is_x86_feature_detected!("avx512vnni") {

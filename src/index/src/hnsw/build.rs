@@ -26,10 +26,11 @@ const LENGTHS_ASKED: usize = 1000;
 /// Lengths count as equal up to this ratio of their squares, because normalised half-precision vectors differ slightly.
 const SAME_LENGTH: f32 = 1.01;
 
-/// Insertion is more precise with a second code of each node, rounded as a query. It has those if the build then takes at most this share of the
-/// memory limit, and uses the short codes of a batch build otherwise.
+/// Insertion is more precise with a second code of each node, rounded as a query. It has those if the build then takes at most
+/// this share of the memory limit, and uses the short codes of a batch build otherwise.
 const TWO_CODES_SHARE: usize = 3;
-/// The memory for a node besides its code and its lowest level: the terms and errors of the code, upper levels, row numbers and marks.
+/// The memory for a node besides its code and its lowest level: the terms and errors of the code, upper levels, row numbers and
+/// marks.
 const NODE_BYTES: usize = 72;
 
 /// The data and the parameters of a build.
@@ -227,8 +228,8 @@ fn link(
     Ok((graph, around))
 }
 
-/// Relinks the regions that the codes have misordered, and makes every node reachable. If there are such regions, codes cannot measure
-/// the graph either, and the result has the measurements by full vectors.
+/// Relinks the regions that the codes have misordered, and makes every node reachable. If there are such regions, codes cannot
+/// measure the graph either, and the result has the measurements by full vectors.
 fn check(
     graph: &mut Graph,
     header: &Header,

@@ -25,8 +25,8 @@ impl CodeErrors {
         self.squares += error * error;
     }
 
-    /// Returns the expected number of rows that are as near as `results` but did not become candidates. `edge` is the score of the
-    /// last candidate, and `as_coded` converts an exact score to the same scale.
+    /// Returns the expected number of rows that are as near as `results` but did not become candidates. `edge` is the score of
+    /// the last candidate, and `as_coded` converts an exact score to the same scale.
     pub(super) fn expected_misses(
         &self,
         results: &[Neighbor],

@@ -1,8 +1,8 @@
-//! Makes up for the weakness of a graph under the inner product of vectors of different lengths. Nearly all of its links lead to the very
-//! longest vectors, so a traversal misses some of the next ones, and most results behind those, however wide it is.
+//! Makes up for the weakness of a graph under the inner product of vectors of different lengths. Nearly all of its links lead to
+//! the very longest vectors, so a traversal misses some of the next ones, and most results behind those, however wide it is.
 //!
-//! Each search therefore also scores the longest vectors. A search scans the segment if it needs results from a depth that the two do not
-//! reach, because it wants many rows, or because a filter or a deletion has removed the first ones.
+//! Each search therefore also scores the longest vectors. A search scans the segment if it needs results from a depth that the
+//! two do not reach, because it wants many rows, or because a filter or a deletion has removed the first ones.
 
 use super::HnswGraph;
 use super::format::Section;

@@ -66,7 +66,8 @@ impl<'a> Encoded<'a> {
         vector
     }
 
-    /// Moves the high nibbles of each code to its front, if they suffice for a traversal. Returns their error, or 0 if they do not.
+    /// Moves the high nibbles of each code to its front, if they suffice for a traversal. Returns their error, or 0 if they do
+    /// not.
     pub(super) fn halve(
         &mut self,
         header: &Header,

@@ -1,7 +1,7 @@
 //! A contiguous copy of the high nibbles of the rows that pass a selective filter.
 //!
-//! In a large graph, each such row lies in a page of its own, and a scan spends most of its time on misses of the caches and the TLB.
-//! A scan of the copy reads memory in order, and finds the same candidates.
+//! In a large graph, each such row lies in a page of its own, and a scan spends most of its time on misses of the caches and the
+//! TLB. A scan of the copy reads memory in order, and finds the same candidates.
 
 use super::rows::RowNodes;
 use super::scan::nearest_nodes;
@@ -13,7 +13,8 @@ use super::{HnswGraph, NodesCoder};
 use crate::{RowSet, distance};
 use std::sync::{Arc, OnceLock, Weak};
 
-/// Supplies the codes of a filter's rows, if they are cached. It is called for each scan, also after a traversal that has given up.
+/// Supplies the codes of a filter's rows, if they are cached. It is called for each scan, also after a traversal that has given
+/// up.
 pub type GatheredSource<'a> = &'a (dyn Fn() -> Option<Arc<GatheredCodes>> + Sync);
 
 /// The codes of some rows of one opened graph.
@@ -72,7 +73,8 @@ impl GatheredCodes {
         self.graph.strong_count() > 0
     }
 
-    /// Returns the `count` nearest nodes of the allowed rows, and the allowed outliers. Returns `None` if an allowed row is missing.
+    /// Returns the `count` nearest nodes of the allowed rows, and the allowed outliers. Returns `None` if an allowed row is
+    /// missing.
     pub(super) fn scan(
         &self,
         scorer: &ProductScorer<'_>,

@@ -102,8 +102,8 @@ impl Earlier<'_> {
     pub const NO_ROW: u32 = u32::MAX;
 }
 
-/// Completes [`Earlier::rows`]: a row that is gone passes its place on to a new row with the same vector, such as its updated version.
-/// Without enough memory, `rows` stays as it is.
+/// Completes [`Earlier::rows`]: a row that is gone passes its place on to a new row with the same vector, such as its updated
+/// version. Without enough memory, `rows` stays as it is.
 pub fn follow_vectors(old: &VectorColumn, new: &VectorColumn, rows: &mut [u32], memory: &Arc<MemoryBudget>) {
     let hash = |vectors: &VectorColumn, row: u32| xxhash_rust::xxh3::xxh3_64(vectors.row_bytes(row));
     let gone = || (0..).zip(rows.iter()).filter(|(at, row)| **row == Earlier::NO_ROW && old.is_present(*at));

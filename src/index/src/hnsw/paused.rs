@@ -1,8 +1,8 @@
 //! A traversal that pauses until the other graphs of its table have come near the query too.
 //!
-//! Each of many graphs holds few of the k results, but a traversal on its own has to find and rerank k rows. Here every graph first expands
-//! only the candidates for its expected share. The best candidates of all graphs then give a rival close to the final k-th row,
-//! and each traversal resumes [within that rival](super::within_rival).
+//! Each of many graphs holds few of the k results, but a traversal on its own has to find and rerank k rows. Here every graph
+//! first expands only the candidates for its expected share. The best candidates of all graphs then give a rival close to the
+//! final k-th row, and each traversal resumes [within that rival](super::within_rival).
 
 use super::plan::paused_reach;
 use super::rerank::Lowers;
@@ -125,8 +125,9 @@ impl PausedTraversal {
         2 * self.compared.len() > rows_for_rival(k)
     }
 
-    /// Finds the allowed rows that are nearer than the rival of `effort`. The other arguments are those of [`Self::begin`]. Returns `None` if the graph
-    /// has to be searched anew: there is no rival, far more nodes than expected are that near, or its codes are too coarse around the query.
+    /// Finds the allowed rows that are nearer than the rival of `effort`. The other arguments are those of [`Self::begin`].
+    /// Returns `None` if the graph has to be searched anew: there is no rival, far more nodes than expected are that near, or its
+    /// codes are too coarse around the query.
     pub fn resume(
         &self,
         (graph, vectors): (&HnswGraph, &VectorColumn),
@@ -168,7 +169,8 @@ fn kind(scorer: &impl Scorer) -> Kind {
     Kind { precision: scorer.precision(), is_two_hop: false }
 }
 
-/// Calls `traverse` with the scorer of the graph's high nibbles or one-byte codes, its lower bounds, and the share of the results that it may hide.
+/// Calls `traverse` with the scorer of the graph's high nibbles or one-byte codes, its lower bounds, and the share of the results
+/// that it may hide.
 fn with_coarsest_codes<T>(
     graph: &HnswGraph,
     query: &[f32],

@@ -195,12 +195,14 @@ impl Plan {
     }
 }
 
-/// How many of some rows are nearer than the rival, which is the k-th of the rows that have passed, if both are distributed alike.
+/// How many of some rows are nearer than the rival, which is the k-th of the rows that have passed, if both are distributed
+/// alike.
 fn expected_nearer(k: usize, rows: u32, rival: Rival) -> Option<usize> {
     Some((k as u64).saturating_mul(rows.into()).checked_div(rival.rows_passed)? as usize)
 }
 
-/// Sizes a traversal of the nodes that are nearer than the rival. Returns it with its expected comparisons, if they are fewer than `otherwise`.
+/// Sizes a traversal of the nodes that are nearer than the rival. Returns it with its expected comparisons, if they are fewer
+/// than `otherwise`.
 fn reach(header: &Header, (k, ef): (usize, usize), rival: Rival, otherwise: f64) -> Option<(Reach, f64)> {
     let nearer = expected_nearer(k, header.nodes, rival)?;
     let least = REACH_MIN.max(k).max((ef as f64 * rival.looked_from * REACH_WIDTH) as usize);
@@ -221,8 +223,8 @@ pub(super) fn paused_reach(header: &Header, plan: &Plan, k: usize, asked: Effort
     reach(header, (k, effort(header, k, asked.ef)), asked.rival?, f64::INFINITY).map(|(reach, _)| reach)
 }
 
-/// More candidates for a large graph whose build has measured misses of its links or its codes, because those grow with its size. A filter
-/// that passes fewer than half of the rows widens the traversal by itself.
+/// More candidates for a large graph whose build has measured misses of its links or its codes, because those grow with its size.
+/// A filter that passes fewer than half of the rows widens the traversal by itself.
 fn ef_for_size(header: &Header, ef: usize, share: f64) -> usize {
     if header.nodes <= LARGE_GRAPH_NODES || header.widths[0] <= 1.0 {
         return ef;

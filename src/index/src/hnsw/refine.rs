@@ -1,7 +1,8 @@
-//! Checks a graph that was linked by codes, and relinks by full vectors the regions in which the codes hide the order of neighbours.
+//! Checks a graph that was linked by codes, and relinks by full vectors the regions in which the codes hide the order of
+//! neighbours.
 //!
-//! The check begins with a sample of the nodes, and spreads from each node that fails to its neighbours. It therefore costs little on
-//! ordinary embeddings, and still covers every group of near-duplicates that is too large for a search to visit whole.
+//! The check begins with a sample of the nodes, and spreads from each node that fails to its neighbours. It therefore costs
+//! little on ordinary embeddings, and still covers every group of near-duplicates that is too large for a search to visit whole.
 
 use super::BuildControl;
 use super::format::Header;

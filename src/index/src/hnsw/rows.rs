@@ -82,8 +82,8 @@ impl<'a> AllowedNodes<'a> {
         }
     }
 
-    /// Writes the allowed ones of `nodes` to the start of `out`, and returns their number. No branch depends on the filter, because
-    /// a CPU cannot predict it.
+    /// Writes the allowed ones of `nodes` to the start of `out`, and returns their number. No branch depends on the filter,
+    /// because a CPU cannot predict it.
     #[inline(always)]
     pub(super) fn select(&self, nodes: impl Iterator<Item = u32>, out: &mut [u32]) -> usize {
         #[inline(always)]

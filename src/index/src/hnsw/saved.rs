@@ -1,6 +1,7 @@
 //! Keeps the traversals of one graph for one query, so that a search for more rows continues them.
 //!
-//! A continued traversal begins with all nodes that the earlier one has scored as its candidates, and compares none of them again.
+//! A continued traversal begins with all nodes that the earlier one has scored as its candidates, and compares none of them
+//! again.
 
 use super::scorers::Precision;
 use super::scratch::SavedWalk;

@@ -53,7 +53,7 @@ impl<'a, N: Fn(u32) -> Option<u32>> ScalarPruner<'a, N> {
             norm += value * value;
         }
         let (lost, length) = (lost.sqrt(), norm.sqrt());
-        // The error of a sum in f32 over at least sixteen lanes, which is how all kernels add.
+        // All kernels add in at least eight lanes, and each addition in f32 loses at most half an epsilon.
         let relative = (prepared.len() as f64 / 16.0 + 16.0) * f64::from(f32::EPSILON);
         let is_l2 = metric == Metric::L2;
         let (offset, factor) = match metric {

@@ -56,7 +56,8 @@ pub(super) struct Scratch {
 #[derive(Debug)]
 pub(super) struct SavedWalk {
     scored: Vec<Candidate>,
-    /// Some of the points that were expanded, with their mark. Expanding one of the others again reads its links, but compares nothing.
+    /// Some of the points that were expanded, with their mark. Expanding one of the others again reads its links, but compares
+    /// nothing.
     expanded: Vec<Candidate>,
 }
 
@@ -223,7 +224,8 @@ impl Scratch {
         self.compared = count;
     }
 
-    /// Visits the allowed points that are linked from `point`, and those that are linked from its other neighbours, until there are `enough`.
+    /// Visits the allowed points that are linked from `point`, and those that are linked from its other neighbours, until there
+    /// are `enough`.
     #[inline(always)]
     pub(super) fn gather_through(
         &mut self,
@@ -263,8 +265,8 @@ impl Scratch {
 
     /// Scores the visited points that have no score yet, and keeps those that are nearer than `limit`.
     ///
-    /// At least `deferred` points are left for the next call, so that their codes arrive while the walk does other work. Prefetches
-    /// alternate with comparisons, because a CPU stalls when too many lines are requested at once.
+    /// At least `deferred` points are left for the next call, so that their codes arrive while the walk does other work.
+    /// Prefetches alternate with comparisons, because a CPU stalls when too many lines are requested at once.
     #[inline(always)]
     pub(super) fn compare(&mut self, scorer: &impl Scorer, deferred: usize, limit: Candidate) {
         let waiting = &self.touched[self.scored..self.compared];
@@ -328,7 +330,8 @@ impl Scratch {
     }
 }
 
-/// Marks a point and appends it to the first `count` of `touched`. Returns the new count, which is unchanged if the point was marked.
+/// Marks a point and appends it to the first `count` of `touched`. Returns the new count, which is unchanged if the point was
+/// marked.
 #[inline(always)]
 fn visit(visited: &mut [u64], touched: &mut [u32], count: usize, point: u32) -> usize {
     let is_new = mark(visited, point);

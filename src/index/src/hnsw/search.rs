@@ -156,8 +156,8 @@ struct Walked {
     hidden: f32,
 }
 
-/// Traverses the graph by its coarsest codes, and again by finer ones or the full vectors for as long as their error may hide results.
-/// Returns `None` if a traversal gave up.
+/// Traverses the graph by its coarsest codes, and again by finer ones or the full vectors for as long as their error may hide
+/// results. Returns `None` if a traversal gave up.
 pub(super) fn with_scorer(
     graph: &HnswGraph,
     question: &Question<'_>,
@@ -298,8 +298,8 @@ pub(super) fn high_nibble_scorer<'a>(
     (ProductScorer { codes, query, form, left_out: left_out - error.bias as f32, error: Some(error) }, error)
 }
 
-/// Scores every allowed row by its high nibbles, and reranks the `count` nearest. A row whose code is clipped or missing is compared
-/// in full. Returns `None` if that may have missed a result.
+/// Scores every allowed row by its high nibbles, and reranks the `count` nearest. A row whose code is clipped or missing is
+/// compared in full. Returns `None` if that may have missed a result.
 fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -> Option<SearchOutcome> {
     let NodesCoder::Scalar(whole, Some(upper)) = &graph.coder else { return None };
     let (mut prepared, mut query, nodes) = (Vec::new(), Vec::new(), RowNodes::of(graph));
@@ -344,7 +344,8 @@ fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -
     Some(SearchOutcome { neighbors, visited, strategy: Strategy::CodeScan, expected: None })
 }
 
-/// The rows whose code is clipped or missing. Reading the error of each code during a scan would cost one more cache miss for every row.
+/// The rows whose code is clipped or missing. Reading the error of each code during a scan would cost one more cache miss for
+/// every row.
 pub(super) fn outliers<'g>(graph: &'g HnswGraph, whole: &Quantizer) -> &'g RowSet {
     graph.outliers.get_or_init(|| {
         let (errors, error_max) = (graph.file.code_errors(), CLIPPED_ERROR * whole.lost().0.sqrt() as f32);

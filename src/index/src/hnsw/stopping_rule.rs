@@ -26,8 +26,8 @@ const SORTED_MAX: usize = 2048;
 const FOUND_LEAST: f64 = 0.95;
 /// A larger graph gets more candidates for that test, because its size alone would make it fail.
 const SMALL_GRAPH_NODES: f64 = 100_000.0;
-/// The multiple of `ef` that a graph gets if its sample reaches a recall at the default `ef`. The more a graph misses, the further
-/// it can fall behind pgvector's, which has more links.
+/// The multiple of `ef` that a graph gets if its sample reaches a recall at the default `ef`. The more a graph misses, the
+/// further it can fall behind pgvector's, which has more links.
 const WIDTHS: [(f64, f32); 4] = [(0.985, 1.0), (0.95, 1.2), (0.8, 1.4), (0.0, 1.7)];
 /// The multiple for a graph without a stopping rule, which does not adapt to harder queries.
 const FIXED_WIDTH: f32 = 1.4;
@@ -118,7 +118,8 @@ impl Links for Without<'_> {
     }
 }
 
-/// The share of the sample's nearest neighbours that `walk` finds. It searches for a node, beginning at the other nodes of the sample.
+/// The share of the sample's nearest neighbours that `walk` finds. It searches for a node, beginning at the other nodes of the
+/// sample.
 fn found_from_afar(
     sample: &[Neighbourhood],
     walk: impl for<'s> Fn(u32, &[u32], &'s mut Scratch) -> &'s [Candidate],

@@ -1,4 +1,4 @@
-//! Graphs built, frozen and searched: recall, filters, damage, and what a walk visits.
+//! Tests of building and searching graphs: recall, filters, damaged files and the number of visited nodes.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -63,8 +63,8 @@ fn recall(found: &[Neighbor], truth: &[Neighbor]) -> f64 {
     found.iter().filter(|neighbor| truth.contains(&neighbor.row)).count() as f64 / truth.len().max(1) as f64
 }
 
-/// Least recall@10 at ef 100 on these clusters. Inner products of vectors of different lengths are no metric: long
-/// ones are everybody's neighbours, and a cluster's rim is hard to reach. The same vectors normalised are fine.
+/// The minimum recall@10 at ef 100 on these clusters. The inner product of vectors of different lengths is not a metric: long
+/// vectors are neighbours of all others, and a cluster's rim is hard to reach. Normalised, the same vectors have no such problem.
 fn floor(metric: Metric) -> f64 {
     if metric == Metric::InnerProduct { 0.85 } else { 0.98 }
 }
@@ -142,7 +142,7 @@ fn the_graph_is_really_walked() {
     let mut rng = StdRng::seed_from_u64(2);
     let rows = clustered(&mut rng, 30_000, 128, 50);
     let vectors = column(128, &rows);
-    // One thread: two build another graph every time, and 850 rows are more than the query's cluster holds.
+    // Two threads would build a different graph each time, and the search for 850 rows below goes beyond the query's cluster.
     let graph = HnswGraph::open(Mapped::from_bytes(build_bytes(&vectors, Metric::L2, 1))).unwrap();
     let query = rows[7].as_deref().unwrap();
     let outcome = graph.search(&vectors, query, 10, Effort::new(40, 1), None);
@@ -162,7 +162,7 @@ fn the_graph_is_really_walked() {
         Strategy::ExactByCodes
     );
     assert_eq!(graph.search(&vectors, query, 15_000, Effort::new(40, 1), None).strategy, Strategy::Exact);
-    // More candidates than a sorted array is good for, however cheap it would be to look at everything.
+    // This forces a traversal with more candidates than a sorted beam takes, although a scan would be cheaper.
     let question = Question {
         vectors: &vectors,
         query,
@@ -178,7 +178,7 @@ fn the_graph_is_really_walked() {
     let truth = exact_search(&vectors, Metric::L2, query, 850, None);
     assert!(recall(&outcome.neighbors, &truth) > 0.95, "{}", recall(&outcome.neighbors, &truth));
     let (index, effort) = (VectorIndex::Hnsw(graph), Effort::new(40, 1));
-    // What no codes tell of is walked, or compared in full.
+    // A graph without codes is traversed, or its rows are compared in full.
     let params = HnswParams { quantization: Quantization::None, ..HnswParams::default() };
     let mut whole = Vec::new();
     HnswGraph::build(&vectors, Metric::L2, params, None, &BuildControl::unlimited(), &mut whole).unwrap();
@@ -199,7 +199,7 @@ fn a_filter_far_from_the_query_keeps_its_recall() {
     let graph = build(&vectors, Metric::L2);
     let (mut sum, mut walked) = (0.0, 0);
     for query in rows.iter().take(40).flatten() {
-        // Only the far half is allowed: the walk starts where nothing is.
+        // Only the far half is allowed, so the traversal starts among excluded nodes.
         let mut scores: Vec<f32> =
             (0..20_000).map(|row| Metric::L2.score(query, vectors.floats(row).unwrap())).collect();
         let all = scores.clone();
@@ -335,7 +335,7 @@ fn stray_values_leave_the_others_their_resolution() {
     assert!(found >= 0.98, "{found}");
 }
 
-/// Their squares are numbers still, though hardly.
+/// The squares of these vectors are only just within the range of f32.
 #[test]
 fn vectors_next_to_nothing_are_told_apart() {
     let mut rows = clustered(&mut StdRng::seed_from_u64(6), 10_000, 32, 30);
@@ -410,7 +410,7 @@ fn any_damaged_byte_is_found() {
     }
 }
 
-/// The directions of sentence embeddings: few of their dimensions matter, and none of their neighbours is close.
+/// Vectors like sentence embeddings: few of their dimensions matter, and none of their neighbours is close.
 fn spread_out(rng: &mut StdRng, rows: usize, dim: usize) -> Vec<Option<Vec<f32>>> {
     let mut fixed = StdRng::seed_from_u64(98);
     let basis: Vec<Vec<f32>> =
@@ -514,7 +514,7 @@ fn filters_ranges_and_odd_rows_with_every_kind_of_code() {
     }
 }
 
-/// As numbers of pixels or counts are, and all that has a common part.
+/// Pixel values, counts and other vectors with a common offset lie far from the origin.
 #[test]
 fn rows_far_from_the_origin_are_found() {
     let mut rng = StdRng::seed_from_u64(13);
@@ -593,7 +593,7 @@ fn small_table() -> impl proptest::strategy::Strategy<Value = (usize, Vec<Option
 }
 
 proptest! {
-    /// Whatever the shape: exact search is a sort, and the graph gives as many rows, all of them allowed.
+    /// For any table, an exact search equals a sort, and the graph returns the same number of rows, all of them allowed.
     #[test]
     fn never_short_and_never_wrong(
         (dim, rows) in small_table(),

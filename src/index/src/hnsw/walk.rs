@@ -148,7 +148,8 @@ pub(super) struct Ending {
     /// The k-th score of other segments. A farther candidate ends the traversal once `looked_from` nearer ones are expanded.
     pub(super) rival: f32,
     pub(super) looked_from: usize,
-    /// If set, the traversal expands this many candidates for each one that is nearer than the rival, in addition to `looked_from`.
+    /// If set, the traversal expands this many candidates for each one that is nearer than the rival, in addition to
+    /// `looked_from`.
     pub(super) per_nearer: Option<f32>,
     /// The rule that ends the traversal by the distances of its own candidates.
     pub(super) stopping_rule: Option<StoppingRule>,
@@ -413,8 +414,8 @@ pub(super) fn filtered_beam(
     Some(nearest)
 }
 
-/// Moves the first candidates of a filtered traversal into its heaps. The beam keeps those that are expanded, and the result counts the
-/// ones among them that pass `keep`.
+/// Moves the first candidates of a filtered traversal into its heaps. The beam keeps those that are expanded, and the result
+/// counts the ones among them that pass `keep`.
 fn fill_heaps(scratch: &mut Scratch, ef: usize, keep: impl Fn(u32) -> bool) -> usize {
     let (beam, nearer) = scratch.beam_and_nearer();
     beam.extend_from_slice(nearer);

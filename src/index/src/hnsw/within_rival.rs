@@ -1,7 +1,7 @@
 //! A filtered search that ignores its filter while it traverses the graph, and visits all nodes that are nearer than the rival.
 //!
-//! In a table of many segments, few nodes of each later segment are nearer than the k-th row so far, whether they pass the filter or not.
-//! Visiting those costs less than finding `ef` nodes that pass, nearly all of which would be too far.
+//! In a table of many segments, few nodes of each later segment are nearer than the k-th row so far, whether they pass the filter
+//! or not. Visiting those costs less than finding `ef` nodes that pass, nearly all of which would be too far.
 
 use super::rerank::Lowers;
 use super::scorers::Scorer;
@@ -9,7 +9,8 @@ use super::scratch::Scratch;
 use super::walk::{Candidate, Ending, FrozenLinks, nth, sorted_walk};
 use crate::bound_pruning::BLOCK;
 
-/// The traversal expands this many candidates for each node that is nearer than the rival, because some of those lie behind farther ones.
+/// The traversal expands this many candidates for each node that is nearer than the rival, because some of those lie behind
+/// farther ones.
 pub(super) const EXPANDED_PER_NEARER: f32 = 1.5;
 
 /// The size of such a traversal, in candidates.
@@ -30,8 +31,8 @@ pub(super) fn expanded(least: usize, nearer: usize) -> usize {
 
 /// Goes on from the points that `scratch` has visited.
 ///
-/// Returns the candidates that pass `keep`, nearest first, and then the farthest of all candidates. Returns `None` if too many nodes
-/// are nearer than the rival, as when a filter rejects the rows around the query, or if the links lead to too few nodes.
+/// Returns the candidates that pass `keep`, nearest first, and then the farthest of all candidates. Returns `None` if too many
+/// nodes are nearer than the rival, as when a filter rejects the rows around the query, or if the links lead to too few nodes.
 pub(super) fn beam_within_rival<'s>(
     links: &FrozenLinks<'_>,
     (scorer, lowers): (&impl Scorer, Lowers<'_>),

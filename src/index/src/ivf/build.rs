@@ -1,4 +1,5 @@
-//! From a vector column to a file of lists: a sample, its centres, each row to its nearest one, and the codes of each list.
+//! Builds an IVFFlat file from a vector column: trains centres on a sample, assigns each row to the nearest, and encodes the
+//! lists.
 
 use super::IvfParams;
 use super::codes::{ListCoder, bits_for, origin};
@@ -11,15 +12,15 @@ use quiver_base::{Error, Result};
 use std::io::Write;
 use std::sync::atomic::Ordering;
 
-/// Vectors of the sample for each list, and at least.
+/// The sample has this many vectors for each list, and at least `SAMPLE_MIN`.
 const SAMPLE_PER_LIST: usize = 50;
 const SAMPLE_MIN: usize = 10_000;
-/// Rows that are assigned, or encoded, between two looks at the outside.
+/// The number of rows that are assigned or encoded in one batch, between progress updates and checks for cancellation.
 const ASSIGN_ROWS: usize = 16 * 1024;
 /// The sample and a batch take at most these shares of the memory limit.
 const SAMPLE_SHARE: usize = 4;
 const BATCH_SHARE: usize = 32;
-/// Rounds after which centres hardly move any more.
+/// The maximum number of k-means rounds. After these, the centres hardly move.
 const ROUNDS_MAX: usize = 12;
 
 /// The parameters of a build.
@@ -109,7 +110,8 @@ pub(super) fn build(
     Ok(BuildStats { rows: lists.header.rows, nodes: lists.header.linked, file_bytes })
 }
 
-/// `count` centroids of a column that has no NULL and at least that many rows, and the nearest of them for each row. The training is short.
+/// `count` centroids of a column that has no NULL and at least that many rows, and the nearest of them for each row. The training
+/// is short.
 pub(crate) fn labelled(
     vectors: &VectorColumn,
     count: usize,
@@ -154,7 +156,7 @@ fn nearest_centres(
     Ok(owners)
 }
 
-/// What is to be written.
+/// The contents of a file that is to be written.
 struct Lists<'a> {
     header: Header,
     vectors: &'a VectorColumn,
@@ -189,7 +191,7 @@ impl Lists<'_> {
         Ok(bytes)
     }
 
-    /// Lists from `first` on that are encoded together.
+    /// Returns the end of the batch of lists that begins at `first`. The lists of a batch are encoded together.
     fn batch_end(&self, first: u32) -> u32 {
         let most = self.starts[first as usize].saturating_add(ASSIGN_ROWS as u32);
         let fits = self.starts[first as usize + 1..].partition_point(|end| *end <= most);
@@ -228,7 +230,8 @@ impl Lists<'_> {
     }
 }
 
-/// Rows whose distances are numbers; others are found exactly, when so many are asked for.
+/// Whether a vector's distances are finite numbers. An exact scan finds the other rows if a search asks for more than the lists
+/// yield.
 fn can_link(metric: Metric, vector: &[f32]) -> bool {
     let square = distance::dot(vector, vector);
     square.is_finite() && (metric != Metric::Cosine || square > 0.0)

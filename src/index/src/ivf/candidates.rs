@@ -5,8 +5,8 @@ use super::source::WantedVector;
 use crate::TopK;
 use std::cmp::Ordering;
 
-/// Beyond its usual number of vectors, a search in a remote store reads the rows whose codes cannot be told from that of the k-th, up
-/// to this many.
+/// Beyond its usual number of vectors, a search in a remote store reads the rows whose codes cannot be told from that of the
+/// k-th, up to this many.
 const INDISTINCT_MAX: usize = 4096;
 /// Two codes cannot be told apart if their estimates differ by less than this share of the distance to a bound, which is 1.5
 /// standard deviations.
@@ -36,7 +36,7 @@ impl Candidate {
     }
 }
 
-/// Where a bound is no number, nothing is known.
+/// Whether a row with this lower bound may be within `bound`. A NaN excludes nothing.
 #[inline]
 pub(super) fn may_be_within(least: f32, bound: f32) -> bool {
     least <= bound || least.is_nan() || bound.is_nan()
@@ -45,7 +45,7 @@ pub(super) fn may_be_within(least: f32, bound: f32) -> bool {
 /// Rows that may be among the best k of those offered.
 pub(super) struct Candidates {
     k: usize,
-    /// The k least of the greatest scores that rows may have: what may be less than the last of them may be among the best.
+    /// The k lowest upper bounds of scores. A row whose lower bound is above all of them cannot be among the best.
     most: TopK,
     kept: Vec<Candidate>,
     coded: bool,
@@ -102,7 +102,7 @@ impl Candidates {
         self.kept
     }
 
-    /// The candidates that are left, the most hopeful first.
+    /// Returns the remaining candidates, by ascending lower bound.
     pub(super) fn best(mut self) -> Vec<Candidate> {
         if !self.coded {
             return self.kept;

@@ -1,5 +1,4 @@
-//! The codes of lists: RaBitQ codes of each vector's difference from the centre of its list. Knows what their parameters are for
-//! lists, nothing of how codes are made.
+//! The codes of IVFFlat lists, which are RaBitQ codes of each vector's difference from the centre of its list.
 
 use super::format::Header;
 use crate::Metric;
@@ -7,16 +6,17 @@ use crate::rabitq::{Aim, Centre, Coder, Query};
 use quiver_base::Result;
 use std::borrow::Cow;
 
-/// Of each dimension. With 4, hardly more vectors are read in full than are asked for, and a list takes a seventh of its vectors.
+/// The bits for each dimension. With 4, a search reads hardly more full vectors than it returns, and a list is a seventh of the
+/// size of its vectors.
 const CODE_BITS: u8 = 4;
-/// Below it a code is hardly smaller than its vector, and its error bound means little.
+/// With fewer dimensions, a code is hardly smaller than its vector, and its error bound is of little use.
 const CODED_DIM_MIN: u16 = 17;
-/// Part of the format: files do not hold it.
+/// The seed of the rotation. It is part of the format, because files do not store it.
 const SEED: u64 = 0x6c69_7374_7321;
-/// Deviations of an estimate that are allowed for on either side: one in several hundred is farther off.
+/// The standard deviations that the bounds cover on either side of an estimate. One error in several hundred is larger.
 const DEVIATIONS: f32 = 3.0;
 
-/// Bits of the codes of a new file; 0 for none.
+/// Returns the bits for each dimension of a new file's codes, or 0 if it gets no codes.
 pub(super) fn bits_for(metric: Metric, dim: u16) -> u8 {
     let coded = matches!(metric, Metric::L2 | Metric::InnerProduct | Metric::Cosine) && dim >= CODED_DIM_MIN;
     if coded { CODE_BITS } else { 0 }
@@ -35,7 +35,7 @@ impl ListCoder {
         Ok(ListCoder { coder, length: header.length })
     }
 
-    /// Centres lie on a sphere if only directions matter for the choice of lists. Vectors themselves may be longer.
+    /// Scales a centre to the length of the vectors. Centres lie on the unit sphere if lists are chosen by direction alone.
     fn scaled<'a>(&self, point: &'a [f32]) -> Cow<'a, [f32]> {
         if self.length == 1.0 {
             point.into()
@@ -57,7 +57,7 @@ impl ListCoder {
     }
 }
 
-/// The point in the middle of a file's centres.
+/// Returns the mean of a file's centres, scaled to the length of the vectors.
 pub(super) fn origin(header: &Header, centres: &[f32]) -> Vec<f32> {
     let dim = usize::from(header.dim);
     let mut sums = vec![0.0f64; dim];
@@ -68,13 +68,13 @@ pub(super) fn origin(header: &Header, centres: &[f32]) -> Vec<f32> {
     sums.into_iter().map(|sum| (sum * scale) as f32).collect()
 }
 
-/// A query, made ready for codes.
+/// A query that is prepared for scoring codes.
 pub(super) struct Question<'a> {
     coder: &'a ListCoder,
     query: Query,
 }
 
-/// Between which scores a row's lies, almost surely.
+/// The bounds that almost certainly contain a row's score.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Between {
     pub(super) least: f32,

@@ -17,8 +17,8 @@ const TWO_BITS_DIM_MIN: u16 = 256;
 /// A search reads the codes of this many times `sqrt(rows * ef)` rows. On WordNet, at an `ef` of 40, they include 97 % of the ten
 /// nearest.
 const ROWS_FACTOR: f64 = 9.0;
-/// The nearest rows that pass a filter are farther away. On WordNet, the same recall needs more rows by the inverse of the filter's
-/// selectivity to this power. The factor has a bound, because lists without an allowed row are skipped.
+/// The nearest rows that pass a filter are farther away. On WordNet, the same recall needs more rows by the inverse of the
+/// filter's selectivity to this power. The factor has a bound, because lists without an allowed row are skipped.
 const FILTER_EXPONENT: f64 = 0.22;
 const FILTER_FACTOR_MAX: f64 = 3.1;
 /// A segment with a part of the rows has fewer of the nearest ones, and is searched less by that part to this power.
@@ -32,7 +32,7 @@ pub struct ColdLayout {
 }
 
 impl ColdLayout {
-    /// For a segment of so many rows, NULLs included.
+    /// Returns the layout for a segment with this number of rows, including NULLs.
     pub fn new(rows: u32, dim: u16) -> ColdLayout {
         ColdLayout { rows, dim }
     }
@@ -89,7 +89,7 @@ pub struct Breadth {
 }
 
 impl Breadth {
-    /// For about the recall of a graph search for `k` of the `allowed` rows that keeps `ef` candidates.
+    /// Returns the breadth that matches the recall of a graph search with `ef` candidates for `k` of the `allowed` rows.
     /// The segment has `rows` of the `all_rows` that are searched.
     pub fn like_graph(allowed: u32, rows: u32, all_rows: u64, k: usize, ef: usize) -> Breadth {
         let (ef, rows) = (ef.max(k), f64::from(rows.max(1)));
@@ -99,7 +99,7 @@ impl Breadth {
         Breadth { share: share.min(1.0), reranked: k.saturating_mul(4).saturating_add(ef) }
     }
 
-    /// For the codes of all allowed rows.
+    /// Returns the breadth that reads the codes of all allowed rows.
     pub fn all(k: usize) -> Breadth {
         Breadth { share: 1.0, reranked: super::search::candidates_max(k) }
     }

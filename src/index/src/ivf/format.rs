@@ -1,11 +1,11 @@
-//! The file of lists. Knows where each part lies and whether it is whole; knows nothing of searching, nor of what a code means.
+//! The file format of an IVFFlat index: the offsets of its parts, and their checksums.
 //!
 //! ```text
 //! header 64 bytes | centres, lists × dim f32 | starts, (lists + 1) u32 | origin, dim f32 | list | list | … | owners
 //! a list: rows u32 each | checksums u32 each | codes | padding | crc32c
 //! ```
-//! Each part is padded to 64 bytes. List `i` has `starts[i + 1] - starts[i]` rows, ascending; one without rows takes no bytes. All
-//! before the first list is the head: who has it knows where every list is, and each list is checked on its own.
+//! Each part is padded to 64 bytes. List `i` has `starts[i + 1] - starts[i]` rows in ascending order, and an empty list takes no
+//! bytes. Everything before the first list is the *head*, which gives the offset of every list. Each list has its own checksum.
 
 use super::codes::ListCoder;
 use super::owners::ListOwners;
@@ -19,18 +19,18 @@ use std::sync::Arc;
 
 const MAGIC: [u8; 8] = *b"QVIVFLAT";
 const VERSION: u32 = 2;
-/// Cold lists, which no release with only version 2 opens.
+/// The version of cold lists, which releases that support only version 2 refuse to open.
 const VERSION_WITH_OWNERS: u32 = 3;
 const HEADER_BYTES: usize = 64;
 const ALIGN: usize = 64;
 const CHECKSUM_BYTES: usize = 4;
 
-/// Whether a file says that it is one of lists.
+/// Whether a file begins with the magic number of this format.
 pub(crate) fn is_list_file(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
 
-/// What the header says.
+/// The fields of the header.
 #[derive(Clone, Debug)]
 pub(super) struct Header {
     pub(super) metric: Metric,
@@ -40,9 +40,9 @@ pub(super) struct Header {
     pub(super) lists: u32,
     /// Rows that are in a list.
     pub(super) linked: u32,
-    /// Of a code, for each dimension; 0 if there are no codes.
+    /// The bits of a code for each dimension, or 0 if there are no codes.
     pub(super) bits: u8,
-    /// How long the centres of codes are, if all have one length.
+    /// The factor that scales a centre to the length of its vectors, for their codes.
     pub(super) length: f32,
     /// Whether the file ends with [`ListOwners`].
     pub(super) has_owners: bool,
@@ -58,7 +58,7 @@ impl Header {
         start..start + (self.lists as usize + 1) * 4
     }
 
-    /// The point that codes are seen from; there only if there are codes.
+    /// The byte range of the codes' origin, which is empty if there are no codes.
     fn origin(&self) -> Range<usize> {
         let start = self.starts().end.next_multiple_of(ALIGN);
         start..start + if self.bits > 0 { usize::from(self.dim) * 4 } else { 0 }
@@ -68,7 +68,7 @@ impl Header {
         self.origin().end.next_multiple_of(ALIGN)
     }
 
-    /// Bytes of a list of so many rows.
+    /// Returns the size in bytes of a list with this number of rows.
     pub(super) fn list_bytes(&self, rows: usize) -> usize {
         match rows {
             0 => 0,
@@ -76,7 +76,7 @@ impl Header {
         }
     }
 
-    /// Where rows, checksums and codes of a list of so many rows lie in it.
+    /// Returns the byte ranges of the rows, the checksums and the codes within a list with this number of rows.
     fn list_parts(&self, rows: usize) -> [Range<usize>; 3] {
         let [a, b, c] = [4, 8, 8 + self.code_bytes()].map(|end| end * rows);
         [0..a, a..b, b..c]
@@ -105,7 +105,7 @@ impl Header {
         header
     }
 
-    /// With the checksum of all that is behind it in the head.
+    /// Decodes the header. Also returns the checksum of the rest of the head.
     fn decode(bytes: &[u8]) -> Result<(Header, u32)> {
         let header = bytes
             .get(..HEADER_BYTES)
@@ -135,13 +135,13 @@ impl Header {
     }
 }
 
-/// Bytes of the head of a file that begins so.
+/// Returns the size in bytes of a file's head, given the beginning of the file.
 pub(super) fn head_bytes(beginning: &[u8]) -> Result<u64> {
     let (header, _) = Header::decode(beginning)?;
     Ok(header.head_bytes() as u64)
 }
 
-/// Bytes of the head of such a file, at most.
+/// Returns the maximum size in bytes of the head of a file with these lists and dimensions.
 pub(super) fn head_bytes_max(lists: u32, dim: u16) -> u64 {
     let (lists, dim) = (u64::from(lists), u64::from(dim));
     let parts = [lists * dim * 4, (lists + 1) * 4, dim * 4];
@@ -174,7 +174,7 @@ pub(super) fn write_head(
     Ok(head.len() as u64)
 }
 
-/// A list without its codes, and where they go; then [`seal`] adds the checksum.
+/// Returns a list without its codes, and the byte range for them. After they are filled in, [`seal`] adds the checksum.
 pub(super) fn new_list(header: &Header, rows: &[u32], checksums: &[u32]) -> (Vec<u8>, Range<usize>) {
     let mut list = vec![0u8; header.list_bytes(rows.len())];
     let [at_rows, at_checksums, at_codes] = header.list_parts(rows.len());
@@ -195,20 +195,20 @@ fn list_checksum(number: u32, list: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&number.to_le_bytes()), list)
 }
 
-/// The rows of a list, as they lie in it.
+/// The rows of a list, borrowed from its bytes.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ListRows<'a> {
     pub(super) rows: &'a [u32],
     /// crc32c of each row's full vector.
     pub(super) checksums: &'a [u32],
-    /// One after the other.
+    /// The codes of the rows, one after the other.
     pub(super) codes: &'a [u8],
 }
 
-/// The head of a file, checked.
+/// The verified head of a file.
 #[derive(Clone, Debug)]
 pub(super) struct Head {
-    /// The head, perhaps with the lists behind it.
+    /// The head, which may be followed by the lists.
     bytes: Mapped,
     pub(super) header: Header,
     /// Where each list begins in the file, and the end.
@@ -217,7 +217,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Opens the head of a file of `file_bytes`; `bytes` begin as the file does and may go on behind the head.
+    /// Opens the head of a file of `file_bytes` bytes. `bytes` is a prefix of the file that includes at least the head.
     pub(super) fn open(bytes: Mapped, file_bytes: u64) -> Result<Head> {
         let (header, checksum) = Header::decode(&bytes)?;
         let head = bytes.get(HEADER_BYTES..header.head_bytes());
@@ -244,7 +244,7 @@ impl Head {
         Ok(Head { bytes, header, offsets, coder: coder.map(Arc::new) })
     }
 
-    /// Memory that it takes, in bytes.
+    /// The memory that the head takes, in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         self.bytes.len() + self.offsets.len() * 8
     }
@@ -267,13 +267,13 @@ impl Head {
         bounds.map_or(0..0, |bounds| bounds[0]..bounds[1])
     }
 
-    /// A list's bytes in a file that is all there.
+    /// Returns a list's bytes, if the whole file is available.
     pub(super) fn list_bytes(&self, list: u32) -> &[u8] {
         let place = self.list_place(list);
         self.bytes.get(place.start as usize..place.end as usize).unwrap_or_default()
     }
 
-    /// The parts of a list; an empty one if the bytes are not a list's.
+    /// Splits a list into its parts, which are empty if the bytes are too short.
     pub(super) fn list_rows<'a>(&self, list: u32, bytes: &'a [u8]) -> ListRows<'a> {
         let [rows, checksums, codes] = self.header.list_parts(self.list_len(list) as usize);
         if bytes.len() < codes.end {
@@ -302,7 +302,7 @@ impl Head {
         Ok(())
     }
 
-    /// Checks everything in a file that is all there.
+    /// Verifies all lists. The whole file must be available.
     pub(super) fn verify(&self) -> Result<()> {
         (0..self.header.lists).try_for_each(|list| self.check_list(list, self.list_bytes(list)))
     }

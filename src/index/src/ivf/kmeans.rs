@@ -1,12 +1,12 @@
-//! Centres of a sample of vectors, so that each is close to one: chosen far apart at first, then moved to the middle of what
-//! is nearest to them.
+//! K-means clustering of a sample of vectors. The first centres are chosen far apart (k-means++), and each round then moves every
+//! centre to the mean of its nearest vectors.
 
 use super::shortlist::{CodedCentres, Scratch};
 use crate::distance;
 use quiver_base::{Error, Result, SqlState};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What nearness to a centre means.
+/// How the distance from a centre is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Space {
     /// Euclidean.
@@ -16,7 +16,7 @@ pub(super) enum Space {
 }
 
 impl Space {
-    /// Less is nearer.
+    /// Scores a vector against a centre. A lower score is nearer.
     pub(super) fn score(self, centre: &[f32], vector: &[f32]) -> f32 {
         match self {
             Space::Flat => distance::l2_squared(centre, vector),
@@ -81,7 +81,8 @@ impl Random {
     }
 }
 
-/// Draws one item from each of `count` equal ranges. A fixed stride would miss most kinds of rows in a table where they recur periodically.
+/// Draws one item from each of `count` equal ranges. A fixed stride would miss most kinds of rows in a table where they recur
+/// periodically.
 pub(super) fn spread<T: Copy>(items: &[T], count: usize) -> Vec<T> {
     let (mut random, len, count) = (Random(0), items.len() as u64, count.min(items.len()) as u64);
     let draw = |at: u64| {
@@ -116,7 +117,7 @@ pub(super) fn centres(
     Ok(centres)
 }
 
-/// Each next one is likely to be far from those there are.
+/// Chooses the first centres, each with a probability that grows with its distance from those chosen before.
 fn first_centres(space: Space, sample: &[&[f32]], count: usize, cancel: &AtomicBool) -> Result<Vec<f32>> {
     let mut random = Random(0x51_7e_c7_0a);
     let mut centres = sample[(random.next() % sample.len() as u64) as usize].to_vec();
@@ -144,7 +145,7 @@ fn first_centres(space: Space, sample: &[&[f32]], count: usize, cancel: &AtomicB
     Ok(centres)
 }
 
-/// Finds each vector's nearest centre; says how many have another one than before.
+/// Assigns each vector to its nearest centre, and returns the number of vectors whose centre has changed.
 pub(super) fn assign(
     vectors: &[&[f32]],
     centres: &Centres<'_>,
@@ -179,7 +180,7 @@ fn assign_some(vectors: &[&[f32]], centres: &Centres<'_>, owners: &mut [u32], ca
     moved
 }
 
-/// A centre that nothing is near to stays where it is.
+/// Moves each centre to the mean of its vectors. A centre without vectors stays where it is.
 fn recentre(space: Space, sample: &[&[f32]], owners: &[u32], dim: usize, centres: &mut [f32]) {
     let lists = centres.len() / dim;
     let mut sums = vec![0.0f64; centres.len()];

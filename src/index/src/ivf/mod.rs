@@ -1,5 +1,5 @@
-//! Lists of one segment's vectors around centres found by k-means: built once, searched list by list, nearest centre first; in
-//! place, or with no more at hand than the head of the file and somebody who fetches the rest.
+//! The IVFFlat index of one segment, which groups its vectors into lists around k-means centres. A search scans the lists with
+//! the nearest centres, either in a local file or with only the file's head and a source that fetches the rest.
 
 mod build;
 mod candidates;
@@ -26,10 +26,10 @@ pub(crate) use format::is_list_file;
 pub use owners::ListOwners;
 pub use source::{ListSource, WantedList, WantedVector};
 
-/// What `WITH (lists = …)` sets.
+/// The options that `WITH (lists = …)` sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IvfParams {
-    /// How many lists; a segment with fewer vectors has as many as it has vectors.
+    /// The number of lists. A segment with fewer vectors gets one list for each vector.
     pub lists: u16,
 }
 
@@ -39,7 +39,7 @@ impl Default for IvfParams {
     }
 }
 
-/// A file of lists, opened.
+/// An opened IVFFlat file.
 #[derive(Clone, Debug)]
 pub struct IvfIndex {
     head: Head,
@@ -65,22 +65,22 @@ impl IvfIndex {
         Ok(IvfIndex { head: Head::open(bytes, len)? })
     }
 
-    /// Reads everything, compares it with its checksums and checks that every row exists.
+    /// Reads the whole file, verifies its checksums and checks that every listed row exists.
     pub fn verify(&self) -> Result<()> {
         self.head.verify()
     }
 
-    /// The metric it was built for.
+    /// The metric that the index was built for.
     pub fn metric(&self) -> Metric {
         self.head.header.metric
     }
 
-    /// Rows of the segment it was built over, NULLs included.
+    /// The number of rows in the index's segment, including NULLs.
     pub fn rows(&self) -> u32 {
         self.head.header.rows
     }
 
-    /// Lists that the file has.
+    /// The number of lists in the file.
     pub fn lists(&self) -> u32 {
         self.head.header.lists
     }
@@ -100,30 +100,30 @@ impl IvfIndex {
         let found = fits.then(|| search::search(&self.head, &source, query, k, probes, allowed));
         match found {
             Some(Ok(Some(outcome))) => outcome,
-            // Files in memory fail only where they are of different segments: then they are of no use for each other.
+            // The lists cannot answer, or they belong to another segment, which is the only error with local files.
             _ => exact_outcome(vectors, header.metric, query, k, allowed),
         }
     }
 }
 
-/// The head of a file of lists: what is needed to know which parts of the rest a search wants.
+/// The head of an IVFFlat file, from which a search determines the other parts that it has to read.
 #[derive(Clone, Debug)]
 pub struct ListHead {
     head: Head,
 }
 
 impl ListHead {
-    /// Bytes of the head of a file of so many lists over vectors of so many dimensions, or a little more.
+    /// Returns an upper bound of the head's size in bytes, for a file with these lists and dimensions.
     pub fn bytes_guess(lists: u32, dim: u16) -> u64 {
         format::head_bytes_max(lists, dim)
     }
 
-    /// Bytes of the head of a file that begins so; 64 are enough.
+    /// Returns the head's size in bytes, given at least the first 64 bytes of the file.
     pub fn bytes_of(beginning: &[u8]) -> Result<u64> {
         format::head_bytes(beginning)
     }
 
-    /// Opens the head of a file of `file_bytes`, and checks it. There may be more behind it.
+    /// Opens and verifies the head of a file of `file_bytes` bytes. `bytes` may extend beyond the head.
     pub fn open(bytes: Mapped, file_bytes: u64) -> Result<ListHead> {
         Ok(ListHead { head: Head::open(bytes, file_bytes)? })
     }
@@ -133,7 +133,7 @@ impl ListHead {
         self.head.header.metric
     }
 
-    /// Rows of the segment they were built over, NULLs included.
+    /// The number of rows in the index's segment, including NULLs.
     pub fn rows(&self) -> u32 {
         self.head.header.rows
     }
@@ -148,7 +148,7 @@ impl ListHead {
         self.head.header.has_owners
     }
 
-    /// Memory that it takes, in bytes.
+    /// The memory that the head takes, in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.head.memory_bytes()
     }
@@ -158,9 +158,9 @@ impl ListHead {
         self.head.check_list(list, bytes)
     }
 
-    /// As [`IvfIndex::search`], with lists and vectors from a source: one round of each, and of both again while fewer than `k` were
-    /// found. Nothing if all allowed rows have to be compared, because lists cannot answer or would be more work. Lists that are
-    /// not wrong but incomplete (a source that leaves some out) give a worse answer, so a source fails instead.
+    /// As [`IvfIndex::search`], with lists and vectors from a source. The search reads one round of each, and repeats both while
+    /// it has fewer than `k` rows. Returns `None` if all allowed rows have to be compared, because the lists cannot answer or
+    /// would be more work. A source must fail instead of omitting lists, which would silently give a worse result.
     pub fn search(
         &self,
         source: &dyn ListSource,
@@ -172,7 +172,8 @@ impl ListHead {
         search::search(&self.head, source, query, k, probes, allowed)
     }
 
-    /// As [`ListHead::search`], through the most promising lists that hold a share of all rows. With `owners`, one round of lists is enough.
+    /// As [`ListHead::search`], through the most promising lists that hold a share of all rows. With `owners`, one round of lists
+    /// is enough.
     pub fn search_share(
         &self,
         source: &dyn ListSource,

@@ -30,7 +30,7 @@ pub struct ListOwners {
 }
 
 impl ListOwners {
-    /// The length of the section in a segment of so many rows.
+    /// Returns the size in bytes of the section for a segment with this number of rows.
     pub fn bytes_of(rows: u32) -> u64 {
         ((rows as usize * entry_bits(rows)).div_ceil(8) + 4).next_multiple_of(64) as u64
     }

@@ -1,5 +1,5 @@
-//! One search: the lists whose centres are nearest, their codes, then the full vectors of the rows that may be among the best. Goes
-//! on through other lists until there is enough.
+//! Runs one IVFFlat search: scans the codes of the lists with the nearest centres, and reranks the promising rows by their full
+//! vectors. It continues with further lists until it has enough rows.
 
 use super::candidates::{Candidate, Candidates, may_be_within};
 use super::codes::{Between, Question};
@@ -17,23 +17,26 @@ const CANDIDATES_PER_K: usize = 8;
 const CANDIDATES_MORE: usize = 256;
 /// A search in a remote store doubles the rows of its lists at most this often, while the farther lists still yield candidates.
 const WIDENINGS_MAX: usize = 2;
-/// It does the same while the centre of the next list is nearer than the k-th candidate, by this share of its lag behind the nearest centre.
-/// The rows of a tight list are about as near as its centre, and may all be results although the centres of many wide lists come first.
+/// It does the same while the centre of the next list is nearer than the k-th candidate, by this share of its lag behind the
+/// nearest centre. The rows of a tight list are about as near as its centre, and may all be results although the centres of many
+/// wide lists come first.
 const NEAR_CENTRE_MARGIN: f32 = 0.5;
-/// Towards the rows that such a search reads, a list counts as at most this many lists of average size. Vectors of different lengths
-/// gather in a few huge lists around the origin, and the nearest rows are spread over all of those.
+/// Towards the rows that such a search reads, a list counts as at most this many lists of average size. Vectors of different
+/// lengths gather in a few huge lists around the origin, and the nearest rows are spread over all of those.
 const COUNTED_LISTS_MAX: f64 = 4.0;
 /// How many times as many rows as are wanted the lists of a filtered search are expected to hold.
 const SPARE: f64 = 2.0;
-/// The lists of any search hold at least this many times the wanted rows. The last of k rows from hardly more than k is a distant one, and
-/// the next page would have to skip all nearer rows in other lists.
+/// The lists of any search hold at least this many times the wanted rows. The last of k rows from hardly more than k is a distant
+/// one, and the next page would have to skip all nearer rows in other lists.
 const ROWS_PER_K_MIN: f64 = 4.0;
-/// If the nearest lists hold less than this share of the allowed rows that were expected, those rows lie elsewhere, and more lists are read.
+/// If the nearest lists hold less than this share of the allowed rows that were expected, those rows lie elsewhere, and more
+/// lists are read.
 const FOUND_SHARE_MIN: f64 = 0.8;
-/// The chance that an allowed row is among the nearest falls with this power of the allowed rows in nearer lists, as measured on WordNet.
+/// The chance that an allowed row is among the nearest falls with this power of the allowed rows in nearer lists, as measured on
+/// WordNet.
 const RANK_EXPONENT: f64 = 1.5;
 
-/// The k nearest of the allowed rows, or nothing if all of those have to be compared instead.
+/// Returns the k nearest of the allowed rows, or `None` if all of them have to be compared instead.
 pub(super) fn search(
     head: &Head,
     source: &dyn ListSource,
@@ -62,7 +65,7 @@ pub(super) fn search(
         search.rerank(&candidates.best())?;
         (at, count) = (end, 2 * count);
     }
-    // Perhaps some of the survivors are in no list, perhaps some are NULL.
+    // The result may be short because some allowed rows are in no list or are NULL. Only a scan can tell which.
     Ok((search.top.len() == k).then(|| search.outcome()))
 }
 
@@ -121,8 +124,8 @@ pub(super) fn search_share(
     Ok((search.top.len() == k).then(|| search.outcome()))
 }
 
-/// Reorders lists, which come nearest first, by the results that they are expected to yield for each row that is read. `counts` are
-/// their allowed rows, and lists without any are left out.
+/// Reorders lists, which come nearest first, by the results that they are expected to yield for each row that is read. `counts`
+/// are their allowed rows, and lists without any are left out.
 fn by_yield(head: &Head, nearest: &[u32], counts: &[u32], k: usize) -> Vec<u32> {
     let (mut rated, mut nearer) = (Vec::new(), k as f64);
     for &list in nearest {
@@ -210,7 +213,8 @@ impl<'a> Search<'a> {
         centres.into_sorted().into_iter().map(|(_, list)| list).collect()
     }
 
-    /// Whether the centre of a list is well within a distance, given the list with the nearest centre. An inner product is no distance.
+    /// Whether the centre of a list is well within a distance, given the list with the nearest centre. An inner product is no
+    /// distance.
     fn is_near(&self, list: u32, nearest: u32, distance: f32) -> bool {
         let (metric, dim) = (self.head.header.metric, self.query.len());
         let [own, least] = [list, nearest]
@@ -234,7 +238,7 @@ impl<'a> Search<'a> {
     fn rerank(&mut self, candidates: &[Candidate]) -> Result<()> {
         let source = self.source;
         for some in candidates.chunks(source.vectors_at_once().max(1)) {
-            // The most hopeful come first, so the later ones are no nearer.
+            // The candidates are sorted by their lower bounds, so the later ones cannot be nearer either.
             if self.top.bound().is_some_and(|bound| some.iter().all(|it| it.between.least > bound)) {
                 break;
             }
@@ -248,7 +252,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Offers the rows of a list; says how many codes were looked at.
+    /// Offers the allowed rows of a list as candidates, and returns the number of codes that were compared.
     fn rate(&self, list: u32, bytes: &[u8], candidates: &mut Candidates) -> u64 {
         let rows = self.head.list_rows(list, bytes);
         let dim = self.query.len();

@@ -1,4 +1,4 @@
-//! Where a search gets lists and vectors from: a file that lies in memory, or somebody who fetches them.
+//! The sources from which a search gets lists and vectors: local files, or an implementation that fetches them.
 
 use super::format::Head;
 use crate::VectorColumn;
@@ -11,7 +11,7 @@ use std::ops::Range;
 pub struct WantedList {
     /// The list's number, for [`ListHead::check_list`](super::ListHead::check_list).
     pub list: u32,
-    /// Where it lies in the file, in bytes; never empty.
+    /// The list's byte range in the file, which is never empty.
     pub place: Range<u64>,
 }
 
@@ -24,28 +24,28 @@ pub struct WantedVector {
     pub crc32c: u32,
 }
 
-/// Hands out what a search wants. Each call is one round: what it asks for does not depend on one another.
+/// Supplies lists and vectors to a search. Each call is one round of independent reads, which may run concurrently.
 pub trait ListSource {
-    /// Calls `each` with every list's bytes (at an address that is a multiple of 4), in any order, by its place in `lists`.
+    /// Calls `each` with every list's position in `lists` and its bytes, in any order. The bytes must be aligned to 4.
     fn lists(&self, lists: &[WantedList], each: &mut dyn FnMut(usize, &[u8])) -> Result<()>;
 
-    /// Calls `each` with every vector, in any order, by its place in `rows`.
+    /// Calls `each` with every row's position in `rows` and its vector, in any order.
     fn vectors(&self, rows: &[WantedVector], each: &mut dyn FnMut(usize, &[f32])) -> Result<()>;
 
-    /// How many vectors to ask for at once: few where rounds cost nothing, so that the first spare the last.
+    /// The number of vectors to request in one round. If rounds are free, small ones let early results exclude later candidates.
     fn vectors_at_once(&self) -> usize;
 
-    /// Down to how many rows that a filter leaves it is better to compare them all than to look through lists of `probed` rows.
+    /// The largest number of allowed rows for which an exact scan is cheaper than scanning lists with `probed` rows.
     fn exact_max(&self, probed: usize) -> usize;
 }
 
-/// Files that lie in memory.
+/// A source that reads mapped files in place.
 pub(super) struct InPlace<'a> {
     pub(super) head: &'a Head,
     pub(super) vectors: &'a VectorColumn,
 }
 
-/// Enough to hide that memory is slow, few enough that the bound of the best so far spares some.
+/// The vectors of one round: enough to hide the latency of memory, and few enough for the bound so far to exclude some.
 const AT_ONCE: usize = 16;
 
 impl ListSource for InPlace<'_> {

@@ -1,4 +1,4 @@
-//! Lists: recall, filters, rounds, versions, damage.
+//! Tests of IVFFlat lists: recall, filters, rounds of reads, format versions and damaged files.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;
@@ -19,7 +19,7 @@ fn column(rows: &[Option<Vec<f32>>]) -> VectorColumn {
     VectorColumn::open(Mapped::from_bytes(out)).unwrap()
 }
 
-/// Vectors around a few places, some missing.
+/// Vectors around a few centres, with some NULLs.
 fn clustered(rows: usize, dim: usize, seed: u64) -> Vec<Option<Vec<f32>>> {
     let mut rng = StdRng::seed_from_u64(seed);
     let places: Vec<Vec<f32>> =
@@ -129,7 +129,7 @@ fn inner_products_find_the_long_vectors() {
 fn a_filtered_search_is_never_short() {
     for (dim, metric) in [(8, Metric::L2), (32, Metric::L2), (32, Metric::Cosine)] {
         let mut rows = clustered(3000, dim, 3);
-        // As many that are the same as a search takes candidates, and more.
+        // There are more duplicates than a search takes candidates.
         let same = rows[0].clone();
         rows[1000..1900].fill(same);
         let vectors = column(&rows);
@@ -176,7 +176,7 @@ fn few_rows_none_and_zeros() {
     }
 }
 
-/// Counts rounds; fails in the one it is told to.
+/// A source that counts its rounds, and fails in a chosen one.
 struct Fetched<'a> {
     file: &'a IvfIndex,
     vectors: &'a VectorColumn,
@@ -302,7 +302,8 @@ fn a_training_sample_has_all_kinds_of_rows_that_recur_periodically() {
     }
 }
 
-/// The recall of searches through cold lists over all vectors but the last 50, which are the queries, and the rounds of each search.
+/// The recall of searches through cold lists over all vectors but the last 50, which are the queries, and the rounds of each
+/// search.
 fn cold_searches(all: &[Option<Vec<f32>>], ef: usize) -> (f64, Vec<usize>) {
     let (rows, queries) = all.split_at(all.len() - 50);
     let (vectors, mut file) = (column(rows), Vec::new());

@@ -1,7 +1,7 @@
 //! Finds the centres of the lists from a sample, and decides whether rows are clustered by position or by direction.
 //!
-//! Long vectors have the greatest inner products. Clusters by position put them under long centres, which a query ranks first, but they
-//! separate directions less well. Which effect prevails depends on the data, so both are tried if the lengths differ.
+//! Long vectors have the greatest inner products. Clusters by position put them under long centres, which a query ranks first,
+//! but they separate directions less well. Which effect prevails depends on the data, so both are tried if the lengths differ.
 
 use super::kmeans::{Centres, Space, assign, centres, spread};
 use crate::{BuildControl, Metric, TopK, VectorColumn, distance};
@@ -114,7 +114,7 @@ impl Training<'_> {
     }
 }
 
-/// Vectors as the centres see them.
+/// Vectors prepared for comparison with the centres. On the sphere, they are normalised.
 pub(super) struct Prepared {
     dim: usize,
     values: Vec<f32>,

@@ -23,7 +23,7 @@ pub(crate) fn is_maxsim_file(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
 
-/// The place of the items' column in the file of so many rows.
+/// Returns the offset of the items' column in a file with this number of rows.
 pub(super) fn column_offset(rows: usize) -> usize {
     (ALIGN + rows * 4).next_multiple_of(ALIGN)
 }

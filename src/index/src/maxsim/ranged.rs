@@ -1,6 +1,6 @@
-//! Searches a MaxSim index that stays in a remote store. Its graph cannot be read by range, so the file's directory has a sketch of the
-//! rows instead: centroids of the items, and the nearest centroid of each item. Rows are ranked by the distance of their centroids, as
-//! in ColBERT's PLAID, and the items of the best ones are read.
+//! Searches a MaxSim index that stays in a remote store. Its graph cannot be read by range, so the file's directory has a sketch
+//! of the rows instead: centroids of the items, and the nearest centroid of each item. Rows are ranked by the distance of their
+//! centroids, as in ColBERT's PLAID, and the items of the best ones are read.
 //!
 //! ```text
 //! version, rows, dimensions, element, centroids (u32 each) | the offset of the first item, u64
@@ -56,8 +56,8 @@ impl MaxSimIndex {
         Ok(directory)
     }
 
-    /// As [`MaxSimIndex::search`]. Each call of `read` is a round trip. Returns `None` if `read` does, or if the whole file is the
-    /// better way.
+    /// As [`MaxSimIndex::search`]. Each call of `read` is a round trip. Returns `None` if `read` does, or if the whole file is
+    /// the better way.
     pub fn search_ranges(
         directory: &[u8],
         read: impl Fn(&[Range<u64>]) -> Result<Option<Vec<Vec<u8>>>>,

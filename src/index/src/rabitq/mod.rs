@@ -1,14 +1,14 @@
-//! RaBitQ: codes of one to eight bits a dimension whose inner products with a query are unbiased, each with a bound of
-//! its error. Knows no file, graph or list: whoever keeps the codes keeps them together with [`Coder`]'s parts.
+//! RaBitQ: codes of one to eight bits a dimension that give unbiased estimates of inner products, each with an error bound.
+//! The caller stores the codes, together with the parameters of their [`Coder`].
 //!
-//! After Gao and Long, "RaBitQ: Quantizing High-Dimensional Vectors with a Theoretical Error Bound" (SIGMOD 2024), and
-//! Gao et al., "Practical and Asymptotically Optimal Quantization of High-Dimensional Vectors" (SIGMOD 2025). A vector's
-//! difference `r` from a centre is rotated at random and stands for the nearest direction `x` of a grid of half numbers.
-//! `r · y` is then estimated by `x · y` times `|r|² / (x · r)`: right on average over rotations, since what `x` has
-//! besides `r` is at a right angle to `r` and points anywhere.
+//! The method follows Gao and Long, "RaBitQ: Quantizing High-Dimensional Vectors with a Theoretical Error Bound" (SIGMOD 2024),
+//! and Gao et al., "Practical and Asymptotically Optimal Quantization of High-Dimensional Vectors" (SIGMOD 2025). A vector's
+//! difference `r` from a centre is rotated at random, and encoded as the nearest direction `x` in a grid of half-integers.
+//! `r · y` is then estimated as `x · y` times `|r|² / (x · r)`. The estimate is unbiased over rotations, because the rest of `x`
+//! is orthogonal to `r` and has a random direction.
 //!
-//! A code is `bits` bits of every dimension in planes of eight, four, two and one bits, the widest first and the most
-//! significant, and then four f32 of factors, little-endian.
+//! A code stores `bits` bits of every dimension in planes of eight, four, two and one bits. The widest plane comes first and has
+//! the most significant bits. Four factors follow as little-endian f32.
 
 mod grid;
 mod planes;
@@ -23,11 +23,11 @@ use std::borrow::Cow;
 
 /// Bytes of the factors behind the planes.
 const FACTOR_BYTES: usize = 16;
-/// Most bits of a dimension.
+/// The maximum number of bits for each dimension.
 pub const BITS_MAX: u8 = 8;
 
-/// Makes codes of vectors and asks them questions. Everything follows from the arguments of [`new`](Self::new), which are
-/// what a file has to keep.
+/// Encodes vectors and prepares queries. It is fully determined by the arguments of [`new`](Self::new), so a file has to store
+/// only those.
 #[derive(Clone, Debug)]
 pub struct Coder {
     metric: Metric,
@@ -36,11 +36,11 @@ pub struct Coder {
     origin: Vec<f32>,
 }
 
-/// A point that vectors near it are encoded as differences from, as the coder sees it.
+/// A point relative to which nearby vectors are encoded.
 #[derive(Clone, Debug)]
 pub struct Centre {
     point: Vec<f32>,
-    /// Rotated, as seen from the origin.
+    /// The point's difference from the origin, rotated.
     rotated: Vec<f32>,
 }
 
@@ -52,19 +52,20 @@ pub struct Query {
     rounded: Vec<i8>,
     metric: Metric,
     unit: f32,
-    /// Half of the largest number of a code, times the sum of `rounded`: codes count from zero, the grid from its middle.
+    /// Half of the highest level times the sum of `rounded`. It corrects for codes counting from zero instead of the grid's
+    /// middle.
     middle: f32,
-    /// What rounding took, as a length.
+    /// The length of the query's rounding error.
     lost: f32,
-    /// From the length of an error to its standard deviation in a direction at random.
+    /// The factor that turns the length of an error into its standard deviation along a random direction.
     spread: f32,
-    /// The share of its largest part that an f32 sum may be wrong by.
+    /// The maximum error of a sum in f32, relative to its largest term.
     relative: f32,
-    /// What lengths of codes are multiplied by in sums.
+    /// The length of the query, which scales the floating-point error of its product with a code.
     length: f32,
 }
 
-/// What all codes of one centre have in common for a query.
+/// The terms of a query's scores that all codes of one centre share.
 #[derive(Clone, Copy, Debug)]
 pub struct Aim {
     base: f32,
@@ -72,32 +73,33 @@ pub struct Aim {
     rounding: f32,
 }
 
-/// A score of [`Metric::score`] as a code tells it.
+/// An estimate of [`Metric::score`] from a code.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Estimate {
-    /// Less is nearer.
+    /// The estimated score. A lower score is nearer.
     pub score: f32,
-    /// The true score is this far away or less in about two of three cases, twice as far or less in 95 of 100, and never
-    /// farther than [`Query::certain`] times this and [`rounding`](Self::rounding).
+    /// The standard deviation of the estimate. The error is within it in about two of three cases, and within twice as much in 95
+    /// %. It never exceeds [`Query::certain`] times this plus [`rounding`](Self::rounding).
     pub deviation: f32,
-    /// What adding up in f32 may have done to this score and to the true one.
+    /// A bound of the floating-point error in this estimate and in the true score.
     pub rounding: f32,
 }
 
-/// Of a vector: `score = base + term - scale * (x · y)`, and lengths of the two errors of it.
+/// The factors of a vector's code, with `score = base + term - scale * (x · y)`, and the lengths that determine its two errors.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Factors {
     term: f32,
     scale: f32,
-    /// How long the part of the scaled code is that the vector does not have.
+    /// The length of the part of the scaled code that is orthogonal to the vector.
     error: f32,
-    /// How long the scaled code is: what a query's rounding is multiplied by.
+    /// The length of the scaled code, which multiplies the query's rounding error.
     reach: f32,
 }
 
 impl Coder {
-    /// A coder for vectors as long as `origin`, a point in their middle (their [`mean`](Self::mean); of prepared vectors for
-    /// cosine). Fails with 0A000 for metrics that do not follow from an inner product, with 22023 if `bits` is not 1 to 8.
+    /// Creates a coder for vectors with the dimensions of `origin`, which is a point in their middle, such as their
+    /// [`mean`](Self::mean). For cosine, it is in the middle of the normalised vectors. Fails with 0A000 for a metric that does
+    /// not follow from an inner product, and with 22023 if `bits` is not 1 to 8.
     pub fn new(metric: Metric, bits: u8, seed: u64, origin: Vec<f32>) -> Result<Coder> {
         if !matches!(metric, Metric::L2 | Metric::InnerProduct | Metric::Cosine) {
             return Err(Error::unsupported(format!("rabitq codes for {metric} distance")));
@@ -109,7 +111,7 @@ impl Coder {
         Ok(Coder { metric, planes: Planes::new(rotation.dims(), bits), rotation, origin })
     }
 
-    /// The mean of some vectors, each brought into the form that is encoded. Zeros when there are none.
+    /// Returns the mean of some vectors, which are normalised first for cosine. It is all zeros if there are no vectors.
     pub fn mean(metric: Metric, dim: usize, vectors: impl Iterator<Item = impl AsRef<[f32]>>) -> Vec<f32> {
         let mut sums = vec![0.0f64; dim];
         let mut count = 0.0f64;
@@ -121,7 +123,7 @@ impl Coder {
         sums.into_iter().map(|sum| (sum / count.max(1.0)) as f32).collect()
     }
 
-    /// Bytes of one code of so many dimensions and bits.
+    /// Returns the size in bytes of one code with these dimensions and bits.
     pub fn bytes_of(dim: usize, bits: u8) -> usize {
         Planes::new(Rotation::dims_of(dim), bits).bytes() + FACTOR_BYTES
     }
@@ -131,24 +133,24 @@ impl Coder {
         self.planes.bytes() + FACTOR_BYTES
     }
 
-    /// Bits of a dimension.
+    /// The number of bits for each dimension.
     pub fn bits(&self) -> u8 {
         self.planes.bits()
     }
 
-    /// Makes a centre of a point, which for cosine lies among vectors of length one.
+    /// Creates a centre at a point. For cosine, the point should lie among the normalised vectors.
     pub fn centre(&self, point: &[f32]) -> Centre {
         let difference: Vec<f32> = point.iter().zip(&self.origin).map(|(a, b)| a - b).collect();
         Centre { point: point.to_vec(), rotated: self.rotation.apply(&difference) }
     }
 
-    /// The origin as a centre, for those who need no other.
+    /// Returns the origin as a centre, for callers that need only one centre.
     pub fn origin(&self) -> Centre {
         self.centre(&self.origin)
     }
 
-    /// Encodes a vector as its difference from a centre; `code` has [`code_bytes`](Self::code_bytes). The norm of the vector
-    /// is finite and, for cosine, not zero: of others the estimates mean nothing.
+    /// Encodes a vector as its difference from a centre. `code` has a length of [`code_bytes`](Self::code_bytes). The vector's
+    /// norm must be finite and, for cosine, not zero. Otherwise the estimates are meaningless.
     pub fn encode(&self, vector: &[f32], centre: &Centre, code: &mut [u8]) {
         let prepared = prepare(self.metric, vector);
         let difference: Vec<f32> = prepared.iter().zip(&centre.point).map(|(a, b)| a - b).collect();
@@ -173,7 +175,7 @@ impl Coder {
         }
         let scale = if own > 0.0 { length / own } else { 0.0 };
         let reach = scale * square.sqrt();
-        // What `x · (query - centre)` takes off `x · (query - origin)`, which is what a code is asked.
+        // A query is scored as `x · (query - origin)`, and this shift turns that into `x · (query - centre)`.
         let shift = scale * with_centre;
         let (term, factor) = match self.metric {
             Metric::L2 => (length + 2.0 * shift, 2.0),
@@ -187,7 +189,7 @@ impl Coder {
         }
     }
 
-    /// Rotates and rounds a query. Its norm is finite and, for cosine, not zero.
+    /// Rotates and rounds a query. Its norm must be finite and, for cosine, not zero.
     pub fn query(&self, query: &[f32]) -> Query {
         let prepared = prepare(self.metric, query).into_owned();
         let difference: Vec<f32> = prepared.iter().zip(&self.origin).map(|(a, b)| a - b).collect();
@@ -201,7 +203,8 @@ impl Coder {
         let lost = rotated.iter().zip(&rounded).map(|(value, rounded)| value - f32::from(*rounded) * unit);
         let own_length = if self.metric == Metric::L2 { 0.0 } else { distance::norm(&prepared) };
         Query {
-            // Kernels add in sixteen lanes or more; a factor for the rotation and for what is small.
+            // Kernels add in at least eight lanes, and lose half an epsilon a step. The constant covers the rotation and small
+            // terms.
             relative: (rotated.len() as f32 / 16.0 + 24.0) * f32::EPSILON,
             length: distance::norm(&rotated).max(own_length),
             prepared,
@@ -217,7 +220,7 @@ impl Coder {
 }
 
 impl Query {
-    /// Turns to the codes of one centre.
+    /// Computes the terms that the codes of one centre share.
     pub fn aim(&self, centre: &Centre) -> Aim {
         self.aim_at(&centre.point)
     }
@@ -234,7 +237,7 @@ impl Query {
         Aim { base, distance: square.sqrt(), rounding: self.relative * size }
     }
 
-    /// The score of a code of the centre that was aimed at.
+    /// Estimates the score of a code. `aim` must be that of the code's centre.
     #[inline]
     pub fn score(&self, aim: Aim, code: &[u8]) -> Estimate {
         let (planes, factors) = code.split_at_checked(self.planes.bytes()).unwrap_or_default();
@@ -247,7 +250,7 @@ impl Query {
         }
     }
 
-    /// Beyond how many deviations no error is: that of a query that points the way the code errs.
+    /// The number of standard deviations that no error exceeds. A query that is parallel to the code's error reaches it.
     pub fn certain(&self) -> f32 {
         1.0 / self.spread
     }
@@ -272,7 +275,7 @@ impl Factors {
     }
 }
 
-/// Cosine looks at directions only.
+/// Normalises a vector for cosine, which depends only on directions.
 fn prepare(metric: Metric, vector: &[f32]) -> Cow<'_, [f32]> {
     if metric != Metric::Cosine {
         return Cow::Borrowed(vector);

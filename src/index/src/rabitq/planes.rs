@@ -1,9 +1,8 @@
-//! Numbers of one to eight bits as planes of eight, four, two and one bits, and their inner product with a rounded query.
-//! Knows nothing of what the numbers stand for.
+//! Packs numbers of one to eight bits into planes of eight, four, two and one bits, and multiplies them with a rounded query.
 
 use crate::distance;
 
-/// Where the planes of a code lie.
+/// The layout of a code's planes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Planes {
     dims: usize,

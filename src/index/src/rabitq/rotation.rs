@@ -1,13 +1,13 @@
-//! A rotation that looks random and costs `n log n`: signs, Hadamard transforms, and halves added to each other.
-//! Knows no codes.
+//! A pseudo-random rotation in `n log n` time, made of sign flips, Hadamard transforms, and sums and differences of the two
+//! halves.
 
-/// Rounds, each over a block at one end. After two, one coordinate is spread over all; the others are for vectors that
-/// these happen to line up.
+/// The number of rounds, which transform a block at alternating ends. Two rounds spread each coordinate over all dimensions, and
+/// the others are for vectors that the first two happen to concentrate.
 const ROUNDS: usize = 4;
-/// Dimensions are padded to a multiple of this: whole bytes of a plane of one bit.
+/// Dimensions are padded to a multiple of this, so that a one-bit plane has whole bytes.
 const PADDING: usize = 8;
 
-/// A rotation, and a padding with zeros before it.
+/// A rotation of vectors, which are first padded with zeros.
 #[derive(Clone, Debug)]
 pub(super) struct Rotation {
     dims: usize,
@@ -45,7 +45,7 @@ impl Rotation {
             let start = if round % 2 == 0 { 0 } else { self.dims - self.block };
             hadamard(&mut values[start..start + self.block]);
             if self.block < self.dims {
-                // Two blocks may hardly overlap: this joins them.
+                // The blocks at the two ends may hardly overlap, so this mixes them.
                 add_halves(&mut values);
             }
         }
@@ -56,7 +56,7 @@ impl Rotation {
 /// The Walsh-Hadamard transform of a power of two of values, scaled to keep lengths.
 fn hadamard(values: &mut [f32]) {
     let scale = 1.0 / (values.len() as f32).sqrt();
-    // The three shortest steps at once, on registers of eight.
+    // The first three steps are done together, on registers of eight values.
     for eight in values.as_chunks_mut::<8>().0 {
         *eight = hadamard_of_eight(*eight, scale);
     }

@@ -1,4 +1,4 @@
-//! What codes promise: right on average, wrong by no more than they say, and less wrong with more bits.
+//! Tests that RaBitQ estimates are unbiased, stay within their error bounds, and improve with more bits.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -17,15 +17,15 @@ fn vectors(rng: &mut StdRng, count: usize, dim: usize) -> Vec<Vec<f32>> {
     (0..count).map(|at| near(&centres[at % 5], rng)).collect()
 }
 
-/// The errors of all pairs, each with its deviation and the centre's distance from the query.
+/// The errors of the estimates for all pairs of a query and a vector.
 struct Errors {
-    /// Beyond what rounding in f32 explains.
+    /// The part of each error that rounding in f32 does not explain, with its standard deviation.
     errors: Vec<(f64, f64)>,
     certain: f64,
 }
 
 impl Errors {
-    /// Of pairs of 60 queries and 300 vectors, encoded around the origin or around the centre of their fifth.
+    /// Measures all pairs of 60 queries and 300 vectors, which are encoded around the origin or around their cluster's centre.
     fn of(metric: Metric, dim: usize, bits: u8, around_centres: bool) -> Errors {
         let mut rng = StdRng::seed_from_u64(dim as u64);
         let base = vectors(&mut rng, 300, dim);
@@ -69,7 +69,7 @@ impl Errors {
         (self.errors.iter().map(|(error, _)| error * error).sum::<f64>() / self.errors.len() as f64).sqrt()
     }
 
-    /// The share of errors of not more than so many deviations.
+    /// The share of the errors that are within this number of standard deviations.
     fn within(&self, deviations: f64) -> f64 {
         let inside = self.errors.iter().filter(|(error, own)| error.abs() <= deviations * own);
         inside.count() as f64 / self.errors.len() as f64
@@ -99,7 +99,7 @@ fn every_bit_makes_errors_smaller() {
     for metric in METRICS {
         let errors: Vec<f64> =
             (1..=BITS_MAX).map(|bits| Errors::of(metric, 128, bits, true).root_mean_square()).collect();
-        // To the sixth bit each almost halves them; then the query's own rounding remains.
+        // Up to the sixth, each bit almost halves the errors. After that, the query's own rounding dominates.
         assert!(errors[..6].is_sorted_by(|more, less| 0.7 * more > *less), "{metric}: {errors:?}");
         assert!(errors[7] < errors[5], "{metric}: {errors:?}");
     }

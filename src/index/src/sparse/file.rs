@@ -11,7 +11,7 @@ pub(super) const HEADER_BYTES: usize = 64;
 const ALIGN: usize = 64;
 const SECTIONS: usize = 7;
 
-/// Whether a file says that it is one of inverted lists.
+/// Whether a file begins with the magic number of this format.
 pub(crate) fn is_sparse_file(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
@@ -28,16 +28,16 @@ pub(super) enum Section {
     Presence,
 }
 
-/// What the header says.
+/// The fields of the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     /// Rows of the segment, NULLs included.
     pub(super) rows: u32,
     /// Rows that are not NULL.
     pub(super) present: u32,
-    /// Places that some row has a value at.
+    /// The number of dimensions in which some row has a value.
     pub(super) places: u32,
-    /// Values of all rows.
+    /// The total number of values in all rows.
     pub(super) postings: u64,
 }
 
@@ -144,7 +144,7 @@ impl<'a> Lists<'a> {
     }
 }
 
-/// A file whose header is good and whose length fits it.
+/// A file with a valid header and the length that the header implies.
 #[derive(Clone, Debug)]
 pub(super) struct SparseFile {
     bytes: Mapped,

@@ -1,9 +1,10 @@
-//! Scores of sparse vectors from what two of them have in common and what each is by itself.
+//! Computes the score of two sparse vectors from a sum over their common dimensions and the totals of each vector.
 
 use super::{SparseVector, totals};
 use crate::Metric;
 
-/// A score under way. Sums are f64: what is common is taken from what is not, and near zero f32 would keep no digits.
+/// A partly computed score. The sums are f64 because they are subtracted from each other, which near zero would lose all
+/// precision in f32.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scorer {
     metric: Metric,
@@ -18,7 +19,7 @@ impl Scorer {
         Scorer { metric, squares, sums, met: 0.0 }
     }
 
-    /// What two values at one place add.
+    /// Returns the contribution of a dimension in which both vectors have a value.
     pub(super) fn common(&self, a: f32, b: f32) -> f64 {
         let (a, b) = (f64::from(a), f64::from(b));
         match self.metric {

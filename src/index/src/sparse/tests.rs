@@ -1,4 +1,4 @@
-//! Inverted lists: the same answers as comparing everything, and damage.
+//! Tests of the sparse index: its results against a full scan, and damaged files.
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;

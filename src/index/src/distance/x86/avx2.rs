@@ -20,10 +20,10 @@ fn sum_i32(v: __m256i) -> i32 {
 }
 
 /// # Safety
-/// Eight numbers lie there; no alignment is needed.
+/// `from` must point to eight readable numbers. No alignment is needed.
 #[target_feature(enable = "avx2,fma,f16c")]
 unsafe fn load(from: *const f32) -> __m256 {
-    // SAFETY: as promised.
+    // SAFETY: the caller guarantees that eight numbers are readable.
     unsafe { _mm256_loadu_ps(from) }
 }
 
@@ -31,7 +31,7 @@ unsafe fn load(from: *const f32) -> __m256 {
 /// As for `load`.
 #[target_feature(enable = "avx2,fma,f16c")]
 unsafe fn load_f16(from: *const u16) -> __m256 {
-    // SAFETY: as promised.
+    // SAFETY: the caller guarantees that eight numbers are readable.
     _mm256_cvtph_ps(unsafe { _mm_loadu_si128(from.cast()) })
 }
 
@@ -125,7 +125,7 @@ cosine_kernel!(dot_and_norms_f16, u16, load_f16, widen);
 
 #[target_feature(enable = "popcnt")]
 pub(super) fn hamming(a: &[u8], b: &[u8]) -> u32 {
-    // Compiled for a CPU that counts the ones of a word by one instruction.
+    // The portable code is inlined here, where it compiles to the POPCNT instruction.
     super::super::portable::hamming(a, b)
 }
 
@@ -241,7 +241,7 @@ pub(super) fn dot_packed<const WIDTH: i32>(plane: &[u8], query: &[i8]) -> i32 {
         // The last 16 bytes, if there are so many: half a register.
         let half = at + STEP > len;
         let load = |from: *const u8| {
-            // SAFETY: `from` has as many bytes behind it as are loaded: a plane's or a stretch's from `at` on.
+            // SAFETY: `from` points to offset `at` of the plane or of a stretch, which has at least the loaded bytes left.
             unsafe {
                 if half {
                     _mm256_zextsi128_si256(_mm_loadu_si128(from.cast()))

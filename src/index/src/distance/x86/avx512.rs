@@ -9,29 +9,29 @@ fn first_lanes(count: usize) -> __mmask16 {
     ((1u32 << count.min(LANES)) - 1) as __mmask16
 }
 
-/// Loads 16 lanes at `at`, or what is left of them with zeros behind.
+/// Loads 16 lanes at `at`, padded with zeros at the end of the slice.
 #[target_feature(enable = "avx512f,avx512bw")]
 fn load(v: &[f32], at: usize) -> __m512 {
     // SAFETY: a masked load touches only the lanes selected, which end at the slice's end.
     unsafe { _mm512_maskz_loadu_ps(first_lanes(v.len().saturating_sub(at)), v.as_ptr().wrapping_add(at)) }
 }
 
-/// As `load`, of f16.
+/// As `load`, for f16.
 #[target_feature(enable = "avx512f,avx512bw")]
 fn load_f16(v: &[u16], at: usize) -> __m512 {
     let mut lanes = [0u16; LANES];
     let left = v.get(at..).unwrap_or_default();
     let left = &left[..left.len().min(LANES)];
     lanes[..left.len()].copy_from_slice(left);
-    // SAFETY: there are LANES of them.
+    // SAFETY: the array has `LANES` numbers.
     unsafe { whole_f16(lanes.as_ptr()) }
 }
 
 /// # Safety
-/// Sixteen numbers lie there; no alignment is needed.
+/// `from` must point to sixteen readable numbers. No alignment is needed.
 #[target_feature(enable = "avx512f,avx512bw")]
 unsafe fn whole(from: *const f32) -> __m512 {
-    // SAFETY: as promised.
+    // SAFETY: the caller guarantees that sixteen numbers are readable.
     unsafe { _mm512_loadu_ps(from) }
 }
 
@@ -39,12 +39,12 @@ unsafe fn whole(from: *const f32) -> __m512 {
 /// As for `whole`.
 #[target_feature(enable = "avx512f,avx512bw")]
 unsafe fn whole_f16(from: *const u16) -> __m512 {
-    // SAFETY: as promised.
+    // SAFETY: the caller guarantees that sixteen numbers are readable.
     _mm512_cvtph_ps(unsafe { _mm256_loadu_si256(from.cast()) })
 }
 
-/// Sums `step` over 64 lanes a turn in four independent chains, then over 16, the last of them masked:
-/// zeros add nothing to any of these sums.
+/// Sums `step` over 64 lanes an iteration in four independent chains, and then over 16 lanes an iteration. The last load is
+/// masked, and its zeros add nothing to any of these sums.
 macro_rules! kernel {
     ($name:ident, $number:ty, $whole:ident, $load:ident, |$acc:ident, $x:ident, $y:ident| $step:expr) => {
         #[target_feature(enable = "avx512f,avx512bw")]
@@ -99,7 +99,7 @@ macro_rules! cosine_kernel {
             let [mut ab, mut aa, mut bb] = [_mm512_setzero_ps(); 3];
             for at in (0..len).step_by(LANES) {
                 let (x, y) = match at + LANES <= len {
-                    // SAFETY: so many are left.
+                    // SAFETY: at + LANES <= len, which is the length of both slices.
                     true => unsafe { (whole(a.as_ptr().add(at)), $whole(b.as_ptr().add(at))) },
                     false => (load(a, at), $load(b, at)),
                 };
@@ -140,7 +140,7 @@ pub(super) fn common_bits(a: &[u8], b: &[u8]) -> (u32, u32) {
     (_mm512_reduce_add_epi64(both) as u32, _mm512_reduce_add_epi64(either) as u32)
 }
 
-/// Loads 64 bytes at `at`, or what is left of them with zeros behind.
+/// Loads 64 bytes at `at`, padded with zeros at the end of the slice.
 #[target_feature(enable = "avx512f,avx512bw")]
 fn load_bytes<T>(v: &[T], at: usize) -> __m512i {
     const { assert!(size_of::<T>() == 1) };
@@ -202,7 +202,7 @@ pub(super) fn dot4_u8_i8_vnni(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     let mut sums = [_mm512_setzero_si512(); 4];
     let mut at = 0;
     while at + 64 <= len {
-        // SAFETY: at + 64 <= len, which none is shorter than; the loads need no alignment.
+        // SAFETY: at + 64 <= len <= all lengths; the loads need no alignment.
         let y = unsafe { _mm512_loadu_si512(query.as_ptr().add(at).cast()) };
         for (codes, sum) in codes.iter().zip(&mut sums) {
             // SAFETY: as above.
@@ -221,7 +221,7 @@ pub(super) fn dot4_u8_i8_vnni(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
     avx2::sums_i32([halved(a), halved(b), halved(c), halved(d)])
 }
 
-/// Whole registers first, then what is left of each plane.
+/// Defines a kernel over planes of nibbles. It processes whole registers first, and then the tail of each plane.
 macro_rules! planes_kernel {
     ($name:ident, $feature:literal, $planes:literal, |$sum:ident, $plane:ident, $y:ident, $z:ident| $step:expr) => {
         #[target_feature(enable = "avx2,fma,avx512f,avx512bw", enable = $feature)]
@@ -230,7 +230,8 @@ macro_rules! planes_kernel {
             let mut sums = [_mm512_setzero_si512(); 4];
             let mut at = 0;
             while at + 64 <= len {
-                // SAFETY: the query has twice `len`, and each code as many planes of it; the loads need no alignment.
+                // SAFETY: at + 64 <= len. The query has `2 * len` bytes, and each plane of a code has `len`. The loads need no
+                // alignment.
                 let load = |from: *const u8| unsafe { _mm512_loadu_si512(from.add(at).cast()) };
                 let from = query.as_ptr().cast::<u8>();
                 let ($y, $z) = (load(from), load(from.wrapping_add(len)));
@@ -267,9 +268,10 @@ planes_kernel!(dot4_u4_i8_vnni, "avx512vnni", 1, |sum, plane, y, z| {
     _mm512_dpbusd_epi32(_mm512_dpbusd_epi32(*sum, _mm512_and_si512(both, mask), y), upper, z)
 });
 
-// Puts the bytes together again, half of them from either plane's lower and high nibbles.
+// Reassembles the bytes from both planes: the first half of the dimensions from their low nibbles, the second from their high
+// ones.
 planes_kernel!(dot4_nibbles_i8_vnni, "avx512vnni", 2, |sum, plane, y, z| {
-    /// Where a bit of the first is set that of the second, otherwise that of the third.
+    /// The truth table that takes a bit from the second operand where the first is set, and from the third otherwise.
     const CHOOSE: i32 = 0xca;
     let (upper, lower, mask) = (plane(0), plane(1), _mm512_set1_epi8(15));
     let a = _mm512_ternarylogic_epi64::<CHOOSE>(mask, lower, _mm512_slli_epi16::<4>(upper));
@@ -283,7 +285,7 @@ fn halved(v: __m512i) -> __m256i {
     _mm256_add_epi32(_mm512_castsi512_si256(v), _mm512_extracti64x4_epi64::<1>(v))
 }
 
-/// As for AVX2.
+/// Works like the AVX2 kernel of the same name.
 #[target_feature(enable = "avx512f,avx512bw")]
 pub(super) fn dot_packed<const WIDTH: i32>(plane: &[u8], query: &[i8]) -> i32 {
     let stretches = 8 / WIDTH as usize;
@@ -314,7 +316,8 @@ pub(super) fn l1_u8(a: &[u8], b: &[u8]) -> i32 {
     _mm512_reduce_add_epi64(sum) as i32
 }
 
-/// Each place gets the median of its number, the one before it and the new one, which needs no search and no unpredictable branch.
+/// Each place gets the median of its number, the one before it and the new one, which needs no search and no unpredictable
+/// branch.
 #[target_feature(enable = "avx512f,popcnt")]
 pub(super) fn insert_sorted(sorted: &mut [u64], number: u64) -> usize {
     const SHORT_MAX: usize = 192;

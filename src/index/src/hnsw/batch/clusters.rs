@@ -65,8 +65,8 @@ fn centroids(points: &Points, count: usize, control: &BuildControl) -> Result<Po
                 members => points.mean(members, mean),
             }
         })?;
-        // In many dimensions, the mean of a large cluster is nearer to all points than that of a small one, and would take them over.
-        // With the variance added, a distance is the mean distance from the members, which does not depend on their number.
+        // In many dimensions, the mean of a large cluster is nearer to all points than that of a small one, and would take them
+        // over. With the variance added, a distance is the mean distance from the members, which does not depend on their number.
         for (members, cluster) in groups.iter().zip(0..).filter(|(members, _)| !members.is_empty()) {
             let square =
                 members.iter().map(|member| points.terms(*member).square).sum::<f32>() / members.len() as f32;

@@ -15,8 +15,8 @@ use std::sync::atomic::Ordering;
 
 /// The candidates of all nodes of one task. A large task fills the kernel's tiles, and a small one stays in the CPU cache.
 const TASK_CANDIDATES: usize = 1 << 18;
-/// In a large graph, the running tasks together have this many candidates for each node of the graph, because every task packs the
-/// clusters that it probes.
+/// In a large graph, the running tasks together have this many candidates for each node of the graph, because every task packs
+/// the clusters that it probes.
 const CANDIDATES_PER_NODE: usize = 4;
 /// A node's nearest cluster is compared first, so that its limit rejects most members of the others.
 const FIRST_PROBES: usize = 1;
@@ -100,7 +100,8 @@ fn choose(
         candidates[known..].sort_unstable();
         count = select(points, candidates, count, known, width);
         if duplicates > 0 {
-            // The nearest of the other candidates are probably copies of selected ones. Each copy of this node takes different ones.
+            // The nearest of the other candidates are probably copies of selected ones. Each copy of this node takes different
+            // ones.
             candidates[count..]
                 .sort_unstable_by_key(|other| split_mix(u64::from(node) << 32 | u64::from(other.point())));
         }

@@ -4,7 +4,8 @@ use super::points::Points;
 use crate::hnsw::grow::Distances;
 use crate::hnsw::walk::Candidate;
 
-/// A link covers a candidate only if it is nearer by this factor. Otherwise the near-duplicates of a node would cover all candidates.
+/// A link covers a candidate only if it is nearer by this factor. Otherwise the near-duplicates of a node would cover all
+/// candidates.
 const SLACK: f32 = 1.02;
 /// The codes of this many candidates are prefetched ahead of the current one.
 const AHEAD: usize = 4;

@@ -1,4 +1,4 @@
-//! What is found among rows that are still coming, compared with a look at each.
+//! Tests of the memtable's graph, whose results are compared with an exact scan.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -44,7 +44,7 @@ fn link(graph: &MemtableGraph, rows: &[Option<Vec<f32>>]) {
     }
 }
 
-/// The k nearest that count, each looked at.
+/// Finds the k nearest allowed rows by comparing every row.
 fn exact(
     metric: Metric,
     query: &[f32],
@@ -77,7 +77,7 @@ fn the_nearest_of_those_that_count_are_found_by_each_metric() {
         assert!(graph.is_full() && graph.rows() == 1_920);
         let (mut found, mut all) = (0, 0);
         for (at, query) in rows.iter().flatten().step_by(40).enumerate() {
-            // All of them, those that were there earlier, and two of three.
+            // The searches allow all rows, only the earlier rows, or two rows of three.
             let earlier = if at % 3 == 1 { 1_500 } else { rows.len() };
             let some = |row: u32| !row.is_multiple_of(3);
             let is_some = at % 3 == 2;
@@ -115,7 +115,7 @@ fn what_others_have_ends_a_search_sooner_and_leaves_out_what_is_farther() {
 #[test]
 fn who_may_have_more_than_was_found_is_told_so() {
     let mut rows = rows(128);
-    // Cosine says nothing of zeros, which come last, and infinite numbers have no code.
+    // A zero vector has no cosine and sorts last, and an infinite vector has no code.
     rows[70] = Some(vec![0.0; DIM]);
     rows[71] = Some(vec![f32::INFINITY; DIM]);
     let graph = grown(Metric::Cosine, &rows);
@@ -148,13 +148,13 @@ fn thousands_of_equal_rows_hide_no_others() {
     assert!(nearest.len() == 20 && nearest.iter().all(|it| it.score == 0.0));
 }
 
-/// Where all numbers are large differences are small beside them.
+/// If all components are large, the differences between rows are small in comparison.
 #[test]
 fn rows_far_from_the_origin_are_told_apart() {
     let moved = |by: f32| {
         let moved = |row: Vec<f32>| row.into_iter().map(|x| x + by).collect::<Vec<f32>>();
         let mut rows: Vec<Option<Vec<f32>>> = rows(1_920).into_iter().map(|row| row.map(moved)).collect();
-        // Nor does a vector of zeros get lost among them, or one whose length no product holds.
+        // A zero vector and a huge vector must not get lost among them either.
         rows[900] = Some(vec![0.0; DIM]);
         rows[901] = Some(vec![1e18; DIM]);
         rows
@@ -230,7 +230,7 @@ fn rows_are_found_while_others_are_linked() {
     assert_eq!(memory.used_bytes(), 0);
 }
 
-/// A segment's graph goes on from what grew in memory.
+/// A segment's graph reuses the links of the memtable's graph.
 #[test]
 fn its_links_are_what_a_segment_begins_with() {
     let rows = rows(1_920);
@@ -258,7 +258,7 @@ fn its_links_are_what_a_segment_begins_with() {
     assert!(found * 100 > all * 96, "{found} of {all}");
 }
 
-/// Rows that were updated or deleted stay in the graph. They may be all that is near.
+/// Updated and deleted rows stay in the graph, and may be the only rows near the query.
 #[test]
 fn deleted_rows_hide_no_others() {
     let mut rows = rows(3_200);
@@ -273,7 +273,7 @@ fn deleted_rows_hide_no_others() {
         let is_alive = |row: u32| !deleted.contains(&row);
         let alive = Wanted { keep: Some(&is_alive), allowed: 2_900, ..wanted(10, 3_200) };
         let truth = exact(Metric::L2, &query, &rows, 10, is_alive);
-        // Others have farther ones, or none.
+        // Other segments have farther rows, or none.
         for rival in [
             None,
             Some(Rival {
@@ -293,7 +293,7 @@ fn deleted_rows_hide_no_others() {
     assert!(!graph.is_vague());
 }
 
-/// Codes of a byte do not tell apart what lies far closer together than all rows do.
+/// One-byte codes cannot order rows that lie far closer together than the rows as a whole.
 #[test]
 fn what_codes_do_not_tell_apart_is_compared_in_full() {
     let centres: Vec<Vec<f32>> = rows(11).into_iter().flatten().collect();
@@ -315,7 +315,7 @@ fn what_codes_do_not_tell_apart_is_compared_in_full() {
     }
 }
 
-/// One that is far from all others is no reason to round them all.
+/// A single outlier must not cost the codes of all other rows their precision.
 #[test]
 fn an_outlier_moves_no_origin() {
     let mut rows = rows(1_920);

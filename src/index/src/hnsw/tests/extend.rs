@@ -1,12 +1,12 @@
-//! Graphs that go on from earlier ones.
+//! Tests of builds that reuse earlier graphs.
 
 use super::*;
 
-/// Rows of two segments that became one: those of the first at even places as long as there are, every tenth of them gone.
+/// Two merged segments. The first one's rows take the even positions while they last, and every tenth of them is deleted.
 struct Merged {
     graph: HnswGraph,
     all: VectorColumn,
-    /// From the first segment's rows to the merged ones'.
+    /// Maps the first segment's rows to those of the merged segment.
     rows: Vec<u32>,
     second: VectorColumn,
     second_rows: Vec<u32>,
@@ -71,7 +71,7 @@ impl Merged {
         )
     }
 
-    /// Both segments have a graph.
+    /// Builds the merged graph from the graphs of both segments.
     fn join(&self, only: Option<&RowSet>, threads: usize) -> HnswGraph {
         let second = built_as(self.graph.params(), self.graph.metric(), &self.second);
         let first = Earlier { graph: EarlierGraph::Frozen(&self.graph), rows: &self.rows };
@@ -133,7 +133,8 @@ fn an_extended_graph_finds_as_much_and_keeps_its_links() {
     }
 }
 
-/// Vectors of the second graph start from where its links lead them; some of what they lead to is a duplicate in the first one, or has no links yet.
+/// Vectors of the second graph start from their former neighbours, some of which are duplicates in the first graph or have no
+/// links yet.
 #[test]
 fn two_graphs_that_become_one_are_as_good_as_one_that_is_built_anew() {
     for metric in METRICS {

@@ -1,4 +1,4 @@
-//! Codes whose high nibbles lie apart: when they do, and that what is found by them is as good.
+//! Tests of when a build stores high nibbles apart, and of the recall of searches that read only those.
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn graph(vectors: &VectorColumn, metric: Metric) -> HnswGraph {
     graph
 }
 
-/// Of one length, so that their inner products are distances, too.
+/// Gives all vectors the same length, so that their inner products order them as distances do.
 fn normalised(mut rows: Vec<Option<Vec<f32>>>) -> Vec<Option<Vec<f32>>> {
     for row in rows.iter_mut().flatten() {
         let length = crate::distance::norm(row);
@@ -116,7 +116,7 @@ fn near_copies_are_told_apart_by_whole_codes() {
     let graph = graph(&vectors, Metric::L2);
     assert!(graph.file.header.is_halved());
     let share = found(&graph, &vectors, &queries);
-    // As much as by whole codes, which err here, too; high nibbles find half of them.
+    // This is the recall of whole codes, which also err here. High nibbles alone would find half.
     assert!(share > 0.8, "{share}");
 }
 
@@ -158,7 +158,7 @@ fn vectors_that_upper_halves_err_about_are_found_too() {
 fn an_error_that_no_build_writes_is_damage() {
     let rows = spread_out(&mut StdRng::seed_from_u64(35), 2000, DIM);
     let bytes = build_bytes(&column(DIM, &rows), Metric::L2, 1);
-    // Where docs/internals/formats.md has it, and the checksum of the header behind it.
+    // The offset is that in docs/internals/formats.md. The header's checksum is updated too.
     let with = |error: u32| {
         let mut bytes = bytes.clone();
         bytes[224..228].copy_from_slice(&error.to_le_bytes());
@@ -167,7 +167,7 @@ fn an_error_that_no_build_writes_is_damage() {
         HnswGraph::open(Mapped::from_bytes(bytes)).map(|graph| graph.file.header.upper_error)
     };
     assert_eq!(with(1.5f32.to_bits()).unwrap(), 1.5);
-    // The first is what stood there for a day: a byte that says yes.
+    // The first value is a boolean flag in place of a float.
     for error in [1, 0.5f32.to_bits(), (-1.0f32).to_bits(), f32::NAN.to_bits(), f32::INFINITY.to_bits()] {
         assert!(with(error).is_err(), "{error:x}");
     }

@@ -40,7 +40,7 @@ fn bits_are_found_by_hamming_and_jaccard() {
                 let truth = exact_search(&vectors, metric, query, 10, None);
                 assert_eq!(truth, exact_search(&floats, metric, query, 10, None));
                 let outcome = graph.search(&vectors, query, 10, Effort::new(100, 1), None);
-                // Many are equally far: what counts is how far.
+                // Many rows tie, so the scores are compared instead of the rows.
                 found += outcome.neighbors.iter().filter(|n| n.score <= truth[9].score).count();
             }
             assert!(found >= 475, "{element:?} {metric}: {found} of 500");

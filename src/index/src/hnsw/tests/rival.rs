@@ -1,9 +1,9 @@
-//! Walks beside other segments, which have found something already.
+//! Tests of traversals with a rival, which is the bound from the results of other segments.
 
 use super::*;
 use crate::Rival;
 
-/// What other segments have ends a walk sooner, and takes nothing of what is nearer.
+/// A rival ends a traversal sooner, without losing any nearer rows.
 #[test]
 fn a_rival_ends_the_walk() {
     let mut rng = StdRng::seed_from_u64(5);
@@ -11,7 +11,7 @@ fn a_rival_ends_the_walk() {
     let queries = clustered(&mut rng, 50, 64, 100);
     let vectors = column(64, &rows);
     let kinds = [Metric::L2, Metric::Cosine].map(|metric| (metric, Quantization::Auto));
-    // Of one bit a dimension a walk needs several times the candidates; it must not be cut to a share of what it would need without codes.
+    // One-bit codes need several times the candidates. The rival's share must apply to that number, not to the one without codes.
     for (metric, quantization) in kinds.into_iter().chain([(Metric::L2, Quantization::Rabitq(1))]) {
         let params = HnswParams { quantization, ..HnswParams::default() };
         let control = BuildControl { threads: 2, ..BuildControl::unlimited() };
@@ -48,7 +48,7 @@ fn a_rival_ends_the_walk() {
     }
 }
 
-/// Beside a rival fewer rows than are wanted are no reason to look at all of them, and codes alone rule out what is farther.
+/// With a rival, a short result does not cause a full scan, and the codes alone exclude the farther rows.
 #[test]
 fn what_is_farther_is_left_out_exactly() {
     let mut rng = StdRng::seed_from_u64(6);
@@ -74,8 +74,8 @@ fn what_is_farther_is_left_out_exactly() {
     }
 }
 
-/// A rival costs a filtered traversal no more recall than an unfiltered one. The filters select the traversal by a sorted beam and that
-/// by heaps.
+/// A rival costs a filtered traversal no more recall than an unfiltered one. The filters select the traversal by a sorted beam
+/// and that by heaps.
 #[test]
 fn a_rival_ends_a_filtered_walk() {
     let mut rng = StdRng::seed_from_u64(7);

@@ -1,8 +1,8 @@
-//! Walks that end at some multiple of the k-th distance, beside those in the same graph that look from so many candidates.
+//! Compares traversals that stop at a multiple of the k-th distance with those that expand a fixed number of candidates.
 
 use super::*;
 
-/// Where a header says how distances grow.
+/// The byte range of the header's field `growth`.
 const GROWTH: std::ops::Range<usize> = 216..220;
 
 fn without_growth(bytes: &[u8]) -> HnswGraph {
@@ -54,7 +54,7 @@ fn more_is_found_by_as_many_comparisons() {
     }
 }
 
-/// In a square as many neighbours lie within twice the area as within it twice; inner products are no distances.
+/// In a square, twice the area holds twice as many neighbours. Inner products are not distances, and have no growth.
 #[test]
 fn growth_is_that_of_the_space() {
     let mut rng = StdRng::seed_from_u64(16);
@@ -81,7 +81,7 @@ fn inner_products_of_vectors_of_one_length_are_distances() {
     let (products, cosines) = (&graph.file.header, build(&vectors, Metric::Cosine).file.header.clone());
     assert!((products.length - 1.0).abs() < 0.01 && cosines.length == 0.0);
     assert!((products.growth / cosines.growth - 1.0).abs() < 0.1, "{products:?} {cosines:?}");
-    // How long the query is changes no order, and so no walk.
+    // The query's length changes neither the order of the rows nor the traversal.
     let visited = |times: f32| -> u64 {
         let queries = rows.iter().step_by(40).flatten();
         let longer = queries.map(|row| row.iter().map(|x| x * times).collect::<Vec<_>>());
@@ -93,7 +93,7 @@ fn inner_products_of_vectors_of_one_length_are_distances() {
     }
 }
 
-/// Walks from one node to all others may end among the wrong ones, where everything is as far: they say nothing of how distances grow.
+/// A traversal from a distant start may end in the wrong cluster, where all nodes are equally far and show no growth.
 #[test]
 fn growth_is_measured_around_each_node_in_clusters_far_apart() {
     let mut rng = StdRng::seed_from_u64(19);
@@ -105,7 +105,7 @@ fn growth_is_measured_around_each_node_in_clusters_far_apart() {
     assert!((0.09..0.13).contains(&growth), "{growth}");
 }
 
-/// Where the query is none of the nearest candidates may be allowed.
+/// All of the candidates near the query may be excluded.
 #[test]
 fn a_search_among_what_is_deleted_finds_what_is_left() {
     let mut rng = StdRng::seed_from_u64(20);
@@ -125,7 +125,7 @@ fn a_search_among_what_is_deleted_finds_what_is_left() {
     assert!(found > 0.98 * 50.0, "{found} of 50");
 }
 
-/// Zero vectors have no angle and are no nodes, but a filter lets them through.
+/// Zero vectors have no angle and therefore no node, but a filter may allow them.
 #[test]
 fn rows_that_are_no_nodes_are_allowed_too() {
     let mut rng = StdRng::seed_from_u64(21);

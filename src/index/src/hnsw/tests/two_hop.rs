@@ -1,9 +1,9 @@
-//! Walks that look past what a filter does not let through.
+//! Tests of two-hop traversals, which step over the nodes that a filter excludes.
 
 use super::*;
 use crate::hnsw::two_hop::holds_together;
 
-/// What a walk finds, whatever it is expected to cost; `None` if it gives up.
+/// Runs a traversal regardless of its expected cost. Returns `None` if it gives up.
 fn walked(
     graph: &HnswGraph,
     vectors: &VectorColumn,
@@ -39,7 +39,7 @@ fn few_are_compared_and_a_filter_that_lies_elsewhere_is_noticed() {
             assert_ordered(&outcome.neighbors);
             found += recall(&outcome.neighbors, &exact_search(&vectors, metric, query, 10, Some(&tenth)));
             visited += outcome.visited;
-            // The farthest rows of all surround the query: whoever starts near it meets none, or one end of them.
+            // The farthest rows surround the query, so a traversal that starts near it meets none of them, or only one side.
             let scores: Vec<f32> =
                 (0..20_000).map(|row| metric.score(query, vectors.floats(row).unwrap())).collect();
             let mut sorted = scores.clone();
