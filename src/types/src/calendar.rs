@@ -1,4 +1,4 @@
-//! Days, years and zones: what dates mean, not how they are written.
+//! Calendar arithmetic and time zones. Parsing and formatting of dates are in other modules.
 
 mod days;
 mod posix;
@@ -21,7 +21,7 @@ pub const FIRST_DAY: i64 = -2_440_588;
 /// 5874897-12-31, the last date of PostgreSQL, in days since 1970.
 pub const LAST_DAY: i64 = 2_145_042_905;
 
-/// Whether a day since 1970 is one: `infinity` and `-infinity` are the ends of the range of integers, here as in PostgreSQL.
+/// Whether a day since 1970 is finite. As in PostgreSQL, `infinity` and `-infinity` are the extreme integers.
 pub fn is_day(day: i32) -> bool {
     day != i32::MAX && day != i32::MIN
 }
@@ -34,7 +34,7 @@ pub fn is_instant(us: i64) -> bool {
 /// A time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Zone {
-    /// With the rules of a place.
+    /// A zone of the IANA database.
     Named(Tz),
     /// Seconds east of Greenwich.
     Fixed(i32),

@@ -1,4 +1,4 @@
-//! Casts of whole columns between SQL types, with PostgreSQL's rounding, limits and words. Knows no expressions.
+//! Casts of whole columns between SQL types, with PostgreSQL's rounding, limits and error messages.
 
 mod rows;
 
@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 /// Finds the oid behind a name in a regclass, regtype, regproc or regnamespace.
 pub trait OidLookup: fmt::Debug + Send + Sync {
-    /// 42P01, 42704 or 42883 if there is none.
+    /// Returns the oid for a name. Fails with 42P01, 42704 or 42883 if the object does not exist.
     fn oid(&self, ty: &SqlType, name: &str) -> Result<i64>;
     /// Notes that a plan will look names up when it runs, so that it is not reused after the catalog has changed.
     fn note_use(&self);
@@ -43,17 +43,17 @@ pub trait Clock: fmt::Debug + Send + Sync {
     fn statement_start_us(&self) -> i64;
 }
 
-/// What a session's settings say about text forms.
+/// The session settings that affect casts to and from text.
 #[derive(Clone, Debug)]
 pub struct CastStyle {
-    /// Reading.
+    /// The settings for parsing text.
     pub input: InputStyle,
-    /// Writing.
+    /// The settings for formatting text.
     pub output: OutputStyle,
-    /// Names to oids.
+    /// Resolves object names to oids.
     pub oids: Option<Arc<dyn OidLookup>>,
-    /// Whose transaction `now` is about, where that is not the one in which the style was made: a prepared statement is bound
-    /// in another.
+    /// The session's clock, which supplies `now` when the cast runs in a later transaction than the one that created this style,
+    /// as happens with a prepared statement.
     pub session: Option<Arc<dyn Clock>>,
 }
 
@@ -79,9 +79,9 @@ impl CastStyle {
 /// How strict a cast is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CastContext {
-    /// `CAST(x AS t)`: too long strings are cut.
+    /// `CAST(x AS t)`: strings that are too long are truncated.
     Explicit,
-    /// INSERT and UPDATE: they are refused (22001).
+    /// INSERT and UPDATE: strings that are too long are rejected (22001).
     Assignment,
 }
 
@@ -223,7 +223,7 @@ fn to_multi_arrays(
     arrays.with_items(items.as_list().clone()).into_array(item)
 }
 
-/// Doubles rounded to reals; 22003 for those that are no real, and for those that would become zero.
+/// Rounds doubles to reals. Fails with 22003 on overflow, or if a value would underflow to zero.
 fn reals(doubles: &ArrayRef) -> Result<ArrayRef> {
     let real = |double: f64| {
         let real = double as f32;
@@ -384,7 +384,7 @@ fn limit_length(strings: &StringArray, to: &SqlType, context: CastContext) -> Re
             out.append_null();
             continue;
         };
-        // As many bytes as characters at most: counting is needed for long ones only.
+        // A text has no more characters than bytes, so a short one need not be counted unless it is padded.
         let count = if text.len() <= limit && !pad { text.len() } else { text.chars().count() };
         if count <= limit {
             out.append_value(if pad {
@@ -406,7 +406,7 @@ fn limit_length(strings: &StringArray, to: &SqlType, context: CastContext) -> Re
     Ok(Arc::new(out.finish()))
 }
 
-/// 22003 for an int8 that is none. The smaller types stand for the oid of the same bits.
+/// Casts integers to oids. An int8 out of range fails with 22003. The smaller types map to the oid with the same bits.
 fn to_oids(array: &ArrayRef, from: &SqlType) -> Result<ArrayRef> {
     let numbers = arrow::compute::cast(array, &DataType::Int64)?;
     let numbers = numbers.as_primitive::<Int64Type>();
@@ -418,7 +418,7 @@ fn to_oids(array: &ArrayRef, from: &SqlType) -> Result<ArrayRef> {
     Ok(Arc::new(numbers.try_unary::<_, Int64Type, Error>(oid)?))
 }
 
-/// Oids as int4, the large ones below zero.
+/// Reinterprets oids as int4, so that large ones become negative.
 fn same_bits(oids: &ArrayRef) -> ArrayRef {
     Arc::new(oids.as_primitive::<Int64Type>().unary::<_, Int32Type>(|oid| oid as i32))
 }

@@ -1,4 +1,4 @@
-//! What PostgreSQL's catalogs say of types, functions and operators: which there are, which casts, which may stand for which.
+//! The built-in types, functions and operators of PostgreSQL's system catalogs, and the rules for coercion between types.
 
 mod coercions;
 mod collations;

@@ -1,4 +1,4 @@
-//! Values from the text and binary forms that clients send, into Arrow builders: parameters, COPY, typed literals.
+//! Decodes the text and binary forms of values into Arrow builders, for parameters, COPY and typed literals.
 
 mod array;
 mod binary;

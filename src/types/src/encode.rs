@@ -1,4 +1,4 @@
-//! Values in the text and binary forms that PostgreSQL sends: results, COPY, casts to text.
+//! Encodes values in PostgreSQL's text and binary forms, for results, COPY and casts to text.
 
 mod binary;
 mod column;

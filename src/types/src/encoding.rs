@@ -1,4 +1,4 @@
-//! The character sets that clients and files may have, by PostgreSQL's names and numbers, and text in them. The server has UTF-8.
+//! Converts text between the server's UTF-8 and the encodings of clients and files, which have PostgreSQL's names and numbers.
 
 mod form;
 mod table;
@@ -17,7 +17,7 @@ pub struct Encoding {
     /// As SHOW prints it.
     pub name: &'static str,
     form: Form,
-    /// Other names, without what is no letter or digit.
+    /// Alternative names, reduced to their letters and digits.
     aliases: &'static [&'static str],
     table: OnceLock<Table>,
 }
@@ -72,11 +72,11 @@ static ENCODINGS: [Encoding; 42] = [
     encoding(41, "SHIFT_JIS_2004", Form::ShiftJis, &[]),
 ];
 
-/// As many bytes of a character are shown, at most.
+/// The maximum number of a character's bytes that an error message shows.
 const SHOWN_MAX: usize = 8;
 
 impl Encoding {
-    /// By any of its names; case and what is no letter or digit do not count.
+    /// Finds an encoding by any of its names, ignoring case and all characters other than letters and digits.
     pub fn named(name: &str) -> Option<&'static Encoding> {
         if let Some(encoding) = ENCODINGS.iter().find(|it| it.name == name) {
             return Some(encoding);
@@ -88,12 +88,12 @@ impl Encoding {
         ENCODINGS.iter().find(|it| plain(it.name) == wanted || it.aliases.contains(&wanted.as_str()))
     }
 
-    /// By its number.
+    /// Finds an encoding by its number.
     pub fn numbered(number: i32) -> Option<&'static Encoding> {
         ENCODINGS.get(usize::try_from(number).ok()?)
     }
 
-    /// Whether there is a way between it and UTF-8.
+    /// Whether this encoding can be converted to and from UTF-8.
     pub fn is_known(&self) -> bool {
         self.form != Form::Mule
     }
@@ -103,12 +103,12 @@ impl Encoding {
         matches!(self.form, Form::ShiftJis | Form::Pairs | Form::Gb18030 | Form::Johab)
     }
 
-    /// Whether its text differs from the server's.
+    /// Whether text in this encoding needs conversion to and from the server's UTF-8.
     pub fn is_foreign(&self) -> bool {
         self.form != Form::Utf8
     }
 
-    /// Text from its bytes: 22021 for bytes that are none of its characters, 22P05 for a character that Unicode lacks.
+    /// Decodes bytes. Fails with 22021 for an invalid byte sequence, and with 22P05 for a character that Unicode lacks.
     pub fn decode<'a>(&self, bytes: &'a [u8]) -> Result<Cow<'a, str>> {
         if !self.is_foreign() {
             return crate::decode::utf8(bytes).map(Cow::Borrowed);
@@ -129,7 +129,7 @@ impl Encoding {
                 _ => match table.decode(self.form.code(character)) {
                     Some(characters) => text.extend(characters),
                     None => {
-                        // As in PostgreSQL, the first byte that is none of its characters comes first.
+                        // As in PostgreSQL, an invalid byte sequence takes precedence, even if it comes later.
                         let mut rest = after;
                         while !rest.is_empty() {
                             let length = self.form.check(rest).ok_or_else(|| self.invalid(rest))?;
@@ -144,7 +144,7 @@ impl Encoding {
         Ok(Cow::Owned(text))
     }
 
-    /// Text in its bytes: 22P05 for a character that it lacks.
+    /// Encodes text. Fails with 22P05 for a character that the encoding lacks.
     pub fn encode<'a>(&self, text: &'a str) -> Result<Cow<'a, [u8]>> {
         self.encode_or(text, |character| {
             let mut bytes = [0; 4];
@@ -181,7 +181,7 @@ impl Encoding {
         Ok(Cow::Owned(bytes))
     }
 
-    /// How many bytes are whole characters; the rest, a few at most, waits for what comes after it.
+    /// The length of the prefix that holds complete characters. The few remaining bytes must wait for more input.
     pub fn whole(&self, bytes: &[u8]) -> usize {
         if self.form == Form::Single || !self.is_foreign() {
             return bytes.len();

@@ -1,4 +1,4 @@
-//! DataFusion's errors as errors with a SQLSTATE, ours as DataFusion's, and the error that all casts share.
+//! Converts between DataFusion's errors and errors with a SQLSTATE, and defines the range error that all casts share.
 
 use crate::is_oid;
 use arrow::error::ArrowError;
@@ -6,7 +6,7 @@ use datafusion::error::DataFusionError;
 use quiver_base::{Error, SqlState, SqlType, without_debug_output};
 use std::error::Error as StdError;
 
-/// `integer out of range` and its brothers.
+/// The error `integer out of range`, or its equivalent for another type.
 pub fn out_of_range(to: &SqlType) -> Error {
     let name = if is_oid(to) { "OID".to_owned() } else { to.to_string() };
     Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{name} out of range"))

@@ -1,4 +1,4 @@
-//! Casts of jsonb to numbers and booleans: of a scalar of that kind only.
+//! Casts of jsonb to numbers and booleans. The document must be a scalar of the matching kind.
 
 use crate::casts::{CastContext, CastStyle, cast_array};
 use arrow::array::{ArrayRef, ArrowPrimitiveType, AsArray, BooleanArray, PrimitiveArray, StringArray};
@@ -18,7 +18,7 @@ pub(super) fn booleans(array: &ArrayRef) -> Result<ArrayRef> {
     Ok(Arc::new(values.collect::<Result<BooleanArray>>()?))
 }
 
-/// Through numeric, which a JSON number is.
+/// Casts JSON numbers to a number type by way of numeric.
 pub(super) fn numbers(array: &ArrayRef, to: &SqlType, style: &CastStyle) -> Result<ArrayRef> {
     let texts = arrow::compute::cast(array, &DataType::Utf8)?;
     let texts: &StringArray = texts.as_string();
@@ -59,7 +59,7 @@ fn integers(texts: &StringArray, to: &SqlType) -> Option<ArrayRef> {
     }
 }
 
-/// 22023.
+/// The error (22023) for a document of the wrong kind.
 fn cannot_cast(text: &str, to: &SqlType) -> Error {
     let kind = match text.bytes().next() {
         Some(b'n') => "null",

@@ -1,4 +1,4 @@
-//! Kinds of types, and what Arrow's values do not say of theirs.
+//! Classifies SQL types, and preserves type information that Arrow's values lack.
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Field};
@@ -36,7 +36,7 @@ pub fn rounds_by_modifier(ty: &SqlType) -> bool {
     holds_numerics(ty) || ty.is_array() && ty.leaf().clone().with_precision(Some(0)).has_time_modifier()
 }
 
-/// Numbers with a binary fraction.
+/// Whether the type is `real` or `double precision`.
 pub fn is_float(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Float4 | SqlType::Float8)
 }
@@ -86,7 +86,7 @@ pub fn is_unknown_field(field: &Field) -> bool {
     field.data_type() == &DataType::Null
 }
 
-/// The value of an array of one row. A list keeps the metadata of its items, which ScalarValue's own way loses.
+/// The value of an array of one row. Unlike ScalarValue's own conversion, this keeps the metadata of a list's items.
 pub fn only_value(array: &ArrayRef) -> DfResult<ScalarValue> {
     match array.as_list_opt::<i32>() {
         Some(list) if list.len() == 1 => Ok(ScalarValue::List(Arc::new(list.clone()))),

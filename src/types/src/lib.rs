@@ -1,5 +1,5 @@
-//! Values of SQL types: their text and binary forms, casts, oids, times, and the rows of PostgreSQL's catalogs that are the same on every
-//! server. It also finds the literals in the text of a statement. Knows no sessions, no plans and no storage.
+//! Values of SQL types: their text and binary forms, casts, oids, times, and the rows of PostgreSQL's catalogs that are the same
+//! on every server. The crate also finds the literals in a statement's text. It does not depend on sessions, plans or storage.
 
 pub mod calendar;
 mod casts;

@@ -1,6 +1,6 @@
 //! Gives every NaN the same bit pattern.
 //!
-//! Arrow compares, sorts and hashes floats by their bits, and takes a NaN whose sign bit is set for the least value. The processor
+//! Arrow compares, sorts and hashes floats by their bits, and takes a NaN whose sign bit is set for the least value. The CPU
 //! produces that NaN for `inf - inf`. PostgreSQL has one NaN, which is greater than every number, so each place where a float is
 //! read or computed passes its result through this module.
 

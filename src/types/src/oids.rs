@@ -22,7 +22,7 @@ pub fn extension_of(ty: u32) -> Option<&'static str> {
     EXTENSION_TYPES.into_iter().find(|(oid, _)| *oid == ty & !1).map(|(_, name)| name)
 }
 
-/// Where the types of relations' rows begin: above every oid that is given out, below what a signed number of 32 bits holds.
+/// The first oid of the row types of relations. They lie above every allocated oid and fit in a signed 32-bit integer.
 const ROW_TYPES: u32 = 1 << 30;
 
 /// Where enum types begin, each followed by the type of arrays of it; they end where those of rows begin.
@@ -38,7 +38,7 @@ pub fn enum_of(ty: u32) -> Option<(u32, bool)> {
     (DefinedRange::OIDS.start..ROW_TYPES).contains(&ty).then_some((ty & !1, ty % 2 == 1))
 }
 
-/// The type of a table's or view's rows: each relation brings one, of an oid that follows from its own.
+/// The oid of a table's or view's row type, which is derived from the relation's oid.
 pub fn row_type(relation: u32) -> u32 {
     ROW_TYPES + 2 * (relation % (ROW_TYPES / 2))
 }
@@ -150,7 +150,7 @@ pub fn type_oid(ty: &SqlType) -> u32 {
     }
 }
 
-/// What a client is told: as [`type_oid`], but for rows and arrays of them, whose types may have names.
+/// The oid reported to clients. It differs from [`type_oid`] only for named row types and arrays of them.
 pub fn told_oid(ty: &SqlType) -> u32 {
     let named = |ty: &SqlType| match ty {
         SqlType::Record(record) => record.oid,
@@ -219,7 +219,7 @@ pub fn multi_array_modifier(declared: i32) -> Option<i32> {
     (declared < -1).then(|| -3 - declared)
 }
 
-/// The type that a client means by an oid; `None` for 0 (say it yourself) and for types that Quiver does not have.
+/// The type that a client means by an oid. Returns `None` for 0 (unspecified) and for types that Quiver does not have.
 pub fn type_of_oid(oid: u32) -> Option<SqlType> {
     // xid and cid are synonyms of oid here, and xid8 is one of bigint.
     let oid = match oid {
@@ -288,7 +288,7 @@ pub fn type_of_oid(oid: u32) -> Option<SqlType> {
     })
 }
 
-/// The type of an oid, which may be one of statements' own if it is among these types, as such or as that of items or arrays.
+/// The type of an oid, including user-defined types that occur in `types`, directly or as element or array types.
 pub fn type_among(oid: u32, types: &[SqlType]) -> Option<SqlType> {
     let of = |ty: &SqlType| match ty {
         ty if type_oid(ty) == oid => Some(ty.clone()),

@@ -1,5 +1,5 @@
-//! Which type may stand for which, as pg_type and pg_cast say: categories of types, casts by context, and the type in which
-//! several values meet (select_common_type). Types are oids, since the catalog has more of them than the server computes with.
+//! Type coercion according to pg_type and pg_cast: type categories, casts by context, and the common type of several values
+//! (select_common_type). Types are identified by oid, because the catalog lists more types than the server implements.
 
 use super::fixed::fixed;
 use crate::oids::{CITEXT, HSTORE, enum_of, relation_of_row_type, type_oid};
@@ -13,7 +13,7 @@ pub(super) const UNKNOWN: u32 = 705;
 const PG_NODE_TREE: u32 = 194;
 const INT2VECTOR: u32 = 22;
 const OIDVECTOR: u32 = 30;
-/// `"any"`: of whatever type, without a say in others'.
+/// `"any"`: accepts every type and does not constrain the other arguments.
 pub const ANY: u32 = 2276;
 const ANYARRAY: u32 = 2277;
 const ANYELEMENT: u32 = 2283;
@@ -28,12 +28,12 @@ const ANYCOMPATIBLENONARRAY: u32 = 5079;
 const ANYCOMPATIBLERANGE: u32 = 5080;
 const ANYCOMPATIBLEMULTIRANGE: u32 = 4538;
 
-/// How far a cast may go.
+/// The context of a cast, which decides which casts are allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reach {
-    /// Unasked, in any expression.
+    /// An implicit cast, allowed in any expression.
     Implicit,
-    /// Where a value is stored.
+    /// An assignment cast, allowed where a value is stored.
     Assignment,
     /// `CAST(x AS t)`.
     Explicit,
@@ -43,9 +43,9 @@ pub enum Reach {
 struct Type {
     category: char,
     preferred: bool,
-    /// The type of the items of an array, 0 of others.
+    /// The element type of an array type, or 0 for other types.
     item: u32,
-    /// The type of arrays of it.
+    /// The array type whose elements have this type.
     array: u32,
 }
 
@@ -180,7 +180,7 @@ pub fn can_coerce(from: u32, to: u32, reach: Reach) -> bool {
     if let Some(needed) = all().casts.get(&(from, to)) {
         return *needed <= reach;
     }
-    // Nothing is turned into the catalog's own lists by its items: they would take what is meant for real arrays.
+    // Arrays are not coerced to oidvector or int2vector, which would otherwise match calls meant for ordinary arrays.
     if let (Some(from), Some(item)) = (item_of(from), item_of(to))
         && !matches!(to, OIDVECTOR | INT2VECTOR)
         && can_coerce(from, item, reach)
@@ -190,11 +190,11 @@ pub fn can_coerce(from: u32, to: u32, reach: Reach) -> bool {
     if DefinedRange::pair(from) == Some([from, to]) {
         return reach == Reach::Explicit;
     }
-    // By way of their text.
+    // Otherwise the cast goes through the text form.
     reach >= Reach::Assignment && category(to) == 'S' || reach == Reach::Explicit && category(from) == 'S'
 }
 
-/// anyelement and its kin.
+/// Whether a type is polymorphic, such as anyelement.
 pub(super) fn is_polymorphic(ty: u32) -> bool {
     matches!(
         ty,
@@ -208,7 +208,7 @@ pub(super) fn is_polymorphic(ty: u32) -> bool {
     ) || is_any_range(ty)
 }
 
-/// The type in which values of these types meet, `text` if none has a type; the two that do not meet otherwise.
+/// Returns the common type, which is `text` if all values are untyped. The error holds two types that cannot be matched.
 pub fn common(types: &[u32]) -> Result<u32, (u32, u32)> {
     const TEXT: u32 = 25;
     let mut types = types.iter().copied().filter(|ty| *ty != UNKNOWN);
@@ -228,7 +228,7 @@ pub fn common(types: &[u32]) -> Result<u32, (u32, u32)> {
     Ok(chosen)
 }
 
-/// The declared types with polymorphic ones made real; `None` if the arguments do not agree.
+/// Replaces the polymorphic types in `declared` with concrete ones. Returns `None` if the arguments are inconsistent.
 pub(super) fn real_types(declared: &[u32], args: &[u32]) -> Option<Vec<u32>> {
     if !declared.iter().any(|ty| is_polymorphic(*ty) && *ty != ANY) {
         return Some(declared.to_vec());
@@ -270,7 +270,7 @@ pub(super) fn real_types(declared: &[u32], args: &[u32]) -> Option<Vec<u32>> {
         .collect()
 }
 
-/// Whether nothing says what anyelement and its kin stand for, though arguments are declared so.
+/// Whether the declaration has polymorphic arguments but no actual argument determines their type.
 pub(super) fn is_undetermined(declared: &[u32], args: &[u32]) -> bool {
     let polymorphic = |ty: &u32| matches!(*ty, ANYARRAY | ANYELEMENT | ANYNONARRAY);
     declared.iter().any(polymorphic) && element(declared, args) == Some(UNKNOWN)
@@ -296,7 +296,7 @@ pub fn is_determined(ty: u32, inputs: &[u32]) -> bool {
     !is_polymorphic(ty) || inputs.iter().any(determines)
 }
 
-/// What anyelement stands for; unknown if no argument says it.
+/// The concrete type of anyelement, or `unknown` if no argument determines it.
 fn element(declared: &[u32], args: &[u32]) -> Option<u32> {
     let mut found = UNKNOWN;
     for (ty, arg) in declared.iter().zip(args).filter(|(_, arg)| **arg != UNKNOWN) {
@@ -314,7 +314,7 @@ fn element(declared: &[u32], args: &[u32]) -> Option<u32> {
     Some(found)
 }
 
-/// What anycompatible stands for.
+/// The concrete type of anycompatible.
 fn compatible(declared: &[u32], args: &[u32]) -> Option<u32> {
     let mut says = Vec::new();
     for (ty, arg) in declared.iter().zip(args).filter(|(_, arg)| **arg != UNKNOWN) {

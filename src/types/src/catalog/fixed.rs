@@ -52,7 +52,7 @@ impl FixedTable {
     }
 }
 
-/// Everything fixed.
+/// The contents of the system catalogs that are the same on every server.
 #[derive(Debug, Default)]
 pub struct Fixed {
     /// By relation name.
@@ -114,7 +114,7 @@ fn read(text: &str) -> Fixed {
     fixed
 }
 
-/// PostgreSQL gives information_schema another oid in each build: what lies in it is in the schema that databases have here.
+/// Replaces the dumped oid of information_schema, which differs between PostgreSQL builds, with the oid that Quiver uses.
 fn renumber_information_schema(tables: &mut HashMap<String, FixedTable>) {
     let namespaces = tables.get("pg_namespace");
     let own = namespaces.and_then(|table| {
@@ -169,7 +169,7 @@ fn unescape(field: &str) -> Option<String> {
     Some(out)
 }
 
-/// The type that carries a system catalog's type here; types that nobody computes with are text.
+/// The SQL type that represents a system catalog's column type. Types that Quiver does not implement become text.
 fn type_named(name: &str) -> SqlType {
     match name {
         "bool" => SqlType::Bool,

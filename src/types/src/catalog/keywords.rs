@@ -1,9 +1,9 @@
-//! PostgreSQL 16's words, and what each may be used for.
+//! PostgreSQL 16's keywords and their categories.
 
 use std::collections::HashSet;
 use std::sync::OnceLock;
 
-/// A line a word: the word, its category, whether it may be a label without AS.
+/// One line per keyword: the word, its category, and whether it may be a column label without AS.
 pub const WORDS: &str = include_str!("../../data/keywords.tsv");
 
 /// Whether a word is of a category that PostgreSQL quotes when it writes a name: all but the unreserved.

@@ -65,7 +65,7 @@ fn read(
             continue;
         };
         let operands = ["oprleft", "oprright"].map(|side| value(side).parse::<u32>().ok());
-        // Those before one operand have other uses.
+        // Skip prefix operators, whose functions have other uses.
         if operands.contains(&Some(0)) {
             continue;
         }

@@ -1,5 +1,5 @@
-//! Which function or operator a call means: the candidates of pg_proc and pg_operator, and PostgreSQL's rules to choose one of
-//! them by the types of the arguments. Knows no expressions.
+//! Overload resolution: chooses among the functions of pg_proc and the operators of pg_operator by the types of the arguments,
+//! following PostgreSQL's rules.
 
 use super::coercions::{
     Reach, UNKNOWN, can_coerce, category, is_polymorphic, is_preferred, is_undetermined, real_types,
@@ -10,27 +10,27 @@ use quiver_base::SqlType;
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
-/// What a name and the types of arguments lead to.
+/// The result of resolving a name for given argument types.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// The one that is meant.
+    /// Exactly one candidate matches best.
     One(Signature),
-    /// 42883.
+    /// No candidate matches (42883).
     None,
-    /// 42725.
+    /// Several candidates match equally well (42725).
     Ambiguous,
-    /// One that is meant, but its types follow those of arguments that have none: 42804.
+    /// One candidate matches, but its polymorphic types depend on untyped arguments (42804).
     Undetermined(Signature),
 }
 
 /// A function or an operator, with the types it has for these arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signature {
-    /// What the arguments are to be brought to; `any` of those that may be of any type.
+    /// The types to which the arguments are coerced, or `any` for an argument that accepts every type.
     pub args: Vec<u32>,
-    /// What it returns.
+    /// The result type.
     pub result: u32,
-    /// Whether it gives NULL for any argument that is.
+    /// Whether the result is NULL if any argument is NULL.
     pub strict: bool,
 }
 
@@ -42,7 +42,7 @@ struct Callable {
     args: Vec<u32>,
     /// How many of the last arguments may be left out.
     defaults: usize,
-    /// The type that may come again and again at the end; 0 if there is none.
+    /// The type of the variadic arguments, or 0 if the function is not variadic.
     variadic: u32,
 }
 
@@ -58,7 +58,7 @@ pub fn function(name: &str, args: &[u32]) -> Option<Choice> {
     Some(choose(&lists, args))
 }
 
-/// Whether every function of a name gives NULL for any argument that is; not if there is none of that name.
+/// Whether every function with this name returns NULL for a NULL argument. False if there is no such function.
 pub fn is_strict(name: &str) -> bool {
     all_functions().get(name).is_some_and(|callables| callables.iter().all(|it| it.strict))
 }
@@ -126,7 +126,7 @@ fn operators() -> HashMap<(String, usize), Vec<Signature>> {
     all
 }
 
-/// The types of so many arguments of a function.
+/// The signature of a function when it is called with `count` arguments.
 fn called_with(callable: &Callable, count: usize) -> Option<Signature> {
     Some(Signature { args: args_of(callable, count)?, result: callable.result, strict: callable.strict })
 }
@@ -217,7 +217,7 @@ fn by_category(left: &mut Vec<&Signature>, args: &[u32]) {
     }
 }
 
-/// Untyped arguments are taken for the type of the others if these are all of one.
+/// Assumes that untyped arguments have the type of the typed ones, if those all have the same type.
 fn by_the_known(left: &mut Vec<&Signature>, args: &[u32]) {
     let mut known = args.iter().copied().filter(|arg| *arg != UNKNOWN);
     let Some(first) = known.next() else { return };
@@ -237,14 +237,14 @@ fn by_the_known(left: &mut Vec<&Signature>, args: &[u32]) {
 /// The candidate with polymorphic types made real.
 pub fn instantiated(candidate: &Signature, args: &[u32]) -> Option<Signature> {
     let declared: Vec<u32> = candidate.args.iter().copied().chain([candidate.result]).collect();
-    // Nothing is known of the result but what the arguments say of it.
+    // The result type is inferred from the arguments alone.
     let known: Vec<u32> = args.iter().copied().chain([UNKNOWN]).collect();
     let mut args = real_types(&declared, &known)?;
     let result = args.pop()?;
     Some(Signature { args, result, strict: candidate.strict })
 }
 
-/// Whether a chosen type says nothing of what the argument is to become.
+/// Whether a chosen argument type is unknown or polymorphic, and so gives no type to coerce the argument to.
 pub fn is_open(ty: u32) -> bool {
     ty == UNKNOWN || is_polymorphic(ty)
 }

@@ -202,7 +202,7 @@ impl Items<'_> {
             match c {
                 _ if c == self.delimiter || c == '}' => {
                     self.rest = &self.rest[at..];
-                    // Blanks at the end do not belong to it, escaped ones do.
+                    // Trailing whitespace is not part of the item unless it is escaped.
                     value.truncate(kept);
                     return Ok(value);
                 }

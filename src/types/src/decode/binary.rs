@@ -1,4 +1,4 @@
-//! Pieces of binary values: fixed-size words and numeric, with PostgreSQL's words for malformed ones.
+//! Reads fixed-size words and numerics in binary form, with PostgreSQL's error messages for malformed values.
 
 use quiver_base::numeric::{Numeric, Rounding};
 use quiver_base::{Error, Result, SqlState};

@@ -1,4 +1,4 @@
-//! A column that grows by values in text or binary form.
+//! Builds an Arrow column from values in text or binary form.
 
 use super::array::{parse_array, read_array};
 use super::binary::{Reader, read_numeric, too_short, word};
@@ -23,7 +23,7 @@ use quiver_base::{EnumType, Error, MultiArrays, Result, SqlState, SqlType};
 use quiver_text::{Query, Vector};
 use std::sync::Arc;
 
-/// In which order a date's numbers come when nothing else tells.
+/// The order of the day, month and year in an ambiguous date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)] // DateStyle's words
 pub enum DateOrder {
@@ -33,7 +33,7 @@ pub enum DateOrder {
     Ymd,
 }
 
-/// What a text form means beyond its letters.
+/// The session state that affects how text input is interpreted.
 #[derive(Clone, Copy, Debug)]
 pub struct InputStyle {
     /// The zone of a timestamptz that names none.
@@ -169,8 +169,8 @@ impl ColumnBuilder {
         }
     }
 
-    /// Appends a value in text form; 22P02, 22003, 22007, 22008, 22000 (vectors) with PostgreSQL's words.
-    /// After an error the builder holds the rows it had.
+    /// Appends a value in text form. Invalid input fails with PostgreSQL's message and 22P02, 22003, 22007, 22008 or, for
+    /// vectors, 22000. An error leaves the builder's rows unchanged.
     pub fn append_text(&mut self, text: &str, style: &InputStyle) -> Result<()> {
         match &mut self.values {
             Values::Bool(values) => values.append_value(parse_bool(text)?),
@@ -466,7 +466,7 @@ fn out_of_range(type_name: &str) -> Error {
     Error::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{type_name} out of range"))
 }
 
-/// Bytes as text: 22021 with the bytes named, and for NUL, which PostgreSQL's text cannot hold.
+/// Validates bytes as UTF-8. Fails with 22021, naming the invalid bytes, also for NUL, which PostgreSQL's text cannot hold.
 pub fn utf8(bytes: &[u8]) -> Result<&str> {
     let invalid = |bytes: &[u8]| {
         let shown: Vec<String> = bytes.iter().map(|byte| format!("0x{byte:02x}")).collect();
@@ -479,7 +479,7 @@ pub fn utf8(bytes: &[u8]) -> Result<&str> {
         Ok(_) if bytes.contains(&0) => Err(invalid(&[0])),
         Ok(text) => Ok(text),
         Err(error) => {
-            // As many are shown as the first one says that the character has.
+            // The message shows as many bytes as the leading byte announces.
             let rest = &bytes[error.valid_up_to()..];
             let length = match rest.first() {
                 Some(0xc0..=0xdf) => 2,
@@ -492,7 +492,7 @@ pub fn utf8(bytes: &[u8]) -> Result<&str> {
     }
 }
 
-/// Text that fits the type's length: blanks past it are cut, other characters are 22001.
+/// Fits text to the type's length. Excess spaces are dropped, and any other excess character fails with 22001.
 pub(super) fn fitting_text<'a>(ty: &SqlType, text: &'a str) -> Result<std::borrow::Cow<'a, str>> {
     let (limit, pad) = match ty {
         SqlType::Name => return Ok(text[..text.floor_char_boundary(NAME_BYTES_MAX)].into()),
@@ -514,10 +514,10 @@ pub(super) fn fitting_text<'a>(ty: &SqlType, text: &'a str) -> Result<std::borro
     }
 }
 
-/// What a name keeps of a longer text.
+/// The maximum length of a `name`. Longer text is truncated.
 const NAME_BYTES_MAX: usize = 63;
 
-/// What `"char"` keeps of a text: a byte, written `\\303` if it is none of ASCII.
+/// Converts text to `"char"`, which keeps one byte. A byte outside ASCII is written in octal, as in `\\303`.
 fn first_byte(text: &str) -> std::borrow::Cow<'_, str> {
     let written = match text.as_bytes() {
         [b'\\', digits @ ..]
@@ -565,7 +565,7 @@ pub(crate) fn parse_oid(text: &str) -> Result<i64> {
 
 /// One value from its text form.
 pub fn value_from_text(ty: &SqlType, text: &str, style: &InputStyle) -> Result<ScalarValue> {
-    // Most parameters are whole numbers, and a builder takes longer than they do.
+    // Most parameters are integers, and creating a builder costs more than parsing one.
     match ty {
         SqlType::Int4 => {
             let value = parse_int(text, "integer", i32::MIN.into(), i32::MAX.into())?;
@@ -581,7 +581,7 @@ pub fn value_from_text(ty: &SqlType, text: &str, style: &InputStyle) -> Result<S
 
 /// One value from its binary form.
 pub fn value_from_binary(ty: &SqlType, bytes: &[u8]) -> Result<ScalarValue> {
-    // As above; what is too short or too long is for the builder to tell.
+    // The same fast path for integers. The builder reports values of the wrong length.
     match (ty, bytes.len()) {
         (SqlType::Int2, 2) => return Ok(ScalarValue::Int16(bytes.try_into().ok().map(i16::from_be_bytes))),
         (SqlType::Int4, 4) => return Ok(ScalarValue::Int32(bytes.try_into().ok().map(i32::from_be_bytes))),

@@ -69,7 +69,7 @@ pub(super) fn is_separator(character: char) -> bool {
         || character.is_ascii_punctuation() && !matches!(character, '+' | '-' | '.')
 }
 
-/// Whether a text is `infinity`, or false for `-infinity`.
+/// Returns true for `infinity`, false for `-infinity`, and `None` for any other text.
 fn infinity(text: &str) -> Option<bool> {
     let text = text.trim_matches(is_separator);
     let word = text.strip_prefix(['-', '+']).unwrap_or(text);
@@ -116,13 +116,13 @@ impl Special {
     }
 }
 
-/// What was found in a text.
+/// The date and time fields found in a text.
 #[derive(Debug, Default)]
 struct Fields {
     special: Option<Special>,
     /// The day since 1970 that `today`, `tomorrow` or `yesterday` names.
     named_day: Option<i64>,
-    /// Parts of a date in the order they came; a month given by name apart.
+    /// The numeric parts of a date in input order. A month given by name is stored separately.
     numbers: Vec<(i64, usize)>,
     month: Option<u32>,
     before_christ: bool,
@@ -149,7 +149,7 @@ impl Fields {
                     });
                     let error = || zone.map_or_else(|| invalid(type_name, text), unknown_zone);
                     let after = fields.word(rest, style).ok_or_else(error)?;
-                    // A known word is only the beginning of it: `now-ish`.
+                    // A known word may be only a prefix of the token, as in `now-ish`.
                     let unread = zone.and_then(|zone| zone.get(rest.len() - after.len()..));
                     if unread.is_some_and(|it| it.bytes().any(|byte| byte.is_ascii_alphabetic()))
                         && !fields.has_date()
@@ -453,7 +453,7 @@ impl Fields {
         Ok(days_from_civil(year, month, day as u32))
     }
 
-    /// Whether a date that lacks a part has a month or a day that there is not, which is reported first.
+    /// Whether an incomplete date has a month or a day out of range. That error takes precedence.
     fn begins_out_of_range(&self) -> bool {
         const MONTH: i64 = 12;
         const DAY: i64 = 31;

@@ -1,4 +1,4 @@
-//! Intervals from text: PostgreSQL's words, ISO 8601 durations, the standard's `1-2` and clock forms.
+//! Parses intervals in PostgreSQL's format, as ISO 8601 durations, and in the SQL standard's `1-2` and clock forms.
 
 use super::datetime::{fraction_us, invalid, is_separator};
 use super::number::trim;
@@ -84,9 +84,9 @@ struct Sum {
     /// Whole microseconds, apart from fractions of larger units.
     micros: f64,
     any: bool,
-    /// Units that have been given, of which each may be once.
+    /// A bit set of the units seen so far. Each unit may appear only once.
     seen: u16,
-    /// Why reading has stopped, if not for the text's form.
+    /// Whether parsing stopped at a time field that is out of range, as opposed to a syntax error.
     is_clock_out_of_range: bool,
 }
 
@@ -210,7 +210,7 @@ impl Sum {
         }
         let numbers = parts.map(|part| part.parse::<i64>().ok());
         let [Some(hours), Some(minutes @ ..60), Some(seconds @ ..=60)] = numbers else {
-            // What has a sign, PostgreSQL tries to read as a number next, and reports that failure.
+            // PostgreSQL next tries to read a signed field as a number, and reports that failure instead.
             self.is_clock_out_of_range = !is_signed;
             return None;
         };

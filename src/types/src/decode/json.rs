@@ -1,5 +1,5 @@
-//! json is checked and kept as written; jsonb is brought to PostgreSQL's canonical text: keys by length then bytes, the last of
-//! doubled keys, one space after `:` and `,`, numbers as numeric prints them.
+//! Validates json, which is kept as written, and converts jsonb to PostgreSQL's canonical text: keys sorted by length and then by
+//! bytes, the last of duplicate keys kept, one space after `:` and `,`, and numbers formatted as numeric.
 
 use quiver_base::numeric::Numeric;
 use quiver_base::{Error, Result, SqlState};
@@ -244,7 +244,7 @@ impl<'a> Parser<'a> {
             _ => first,
         };
         match char::from_u32(code) {
-            // PostgreSQL's text cannot hold it; json, which keeps what was written, can.
+            // PostgreSQL's text cannot hold NUL. Only json accepts the escape, because json keeps its input as written.
             Some('\0') if self.canonical => {
                 Err(Error::new(SqlState::UNTRANSLATABLE_CHARACTER, "unsupported Unicode escape sequence")
                     .with_detail("\\u0000 cannot be converted to text."))
@@ -276,7 +276,7 @@ impl<'a> Parser<'a> {
         self.text.as_bytes().get(self.at).copied()
     }
 
-    /// The token here is not what should be here.
+    /// The error for an unexpected token at the current position.
     fn unexpected(&self, expected: &str) -> Error {
         let rest = &self.text[self.at..];
         let Some(first) = rest.chars().next() else {

@@ -4,14 +4,14 @@ use super::json::{check_json, put_string};
 use indexmap::IndexMap;
 use quiver_base::{Error, Result, SqlState};
 
-/// A document or a part of one. The last of doubled keys counts.
+/// A JSON document or a part of one. If a key is duplicated, its last value wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Json {
     /// `null`.
     Null,
     /// `true` or `false`.
     Bool(bool),
-    /// As it was written.
+    /// A number with its digits as written.
     Number(String),
     /// Without its quotes and escapes.
     String(String),
@@ -22,7 +22,7 @@ pub enum Json {
 }
 
 impl Json {
-    /// Reads a document; 22P02 if it is none.
+    /// Parses a document. Fails with 22P02 if the text is not valid JSON.
     pub fn parse(text: &str) -> Result<Json> {
         check_json(text)?;
         Reader { text, at: 0 }.value()
@@ -55,7 +55,7 @@ impl Json {
         sorted
     }
 
-    /// Writes what is no container.
+    /// Writes a value that is neither an array nor an object.
     pub fn write_scalar(&self, out: &mut String) {
         match self {
             Json::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
@@ -90,7 +90,7 @@ impl Json {
     }
 }
 
-/// Reads what has been checked already.
+/// A parser for text that has already been validated.
 struct Reader<'a> {
     text: &'a str,
     at: usize,

@@ -1,4 +1,4 @@
-//! Numbers, booleans, uuids and bytes from text, with PostgreSQL's rules and words.
+//! Parses numbers, booleans, uuids and bytea from text, with PostgreSQL's rules and error messages.
 
 use quiver_base::{Error, Result, SqlState};
 
@@ -106,7 +106,7 @@ pub(super) fn parse_bool(text: &str) -> Result<bool> {
     bool_word(trim(text)).ok_or_else(|| syntax_error("boolean", text))
 }
 
-/// What settings and options take as a boolean too.
+/// Parses a boolean word. Settings and options accept the same words as the type.
 pub fn bool_word(word: &str) -> Option<bool> {
     let word = word.to_ascii_lowercase();
     let begins = |whole: &str, least: usize| word.len() >= least && whole.starts_with(word.as_str());

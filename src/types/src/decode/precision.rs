@@ -11,7 +11,7 @@ use arrow::datatypes::{
 use quiver_base::{IntervalField, SqlType, ZonedTime};
 use std::sync::Arc;
 
-/// The values of a type of times as the type keeps them; those of a type that keeps all as they are.
+/// Rounds time values to the precision of their type. Values of a type with full precision are returned unchanged.
 pub fn rounded(array: ArrayRef, ty: &SqlType) -> ArrayRef {
     if let Some(fields) = ty.interval_fields().filter(|fields| fields.last != IntervalField::Second)
         && let Some(lengths) = array.as_primitive_opt::<IntervalMonthDayNanoType>()
@@ -29,7 +29,7 @@ pub fn rounded(array: ArrayRef, ty: &SqlType) -> ArrayRef {
         return Arc::new(unary::<_, _, Int64Type>(times, |stored| shorter(ZonedTime::decode(stored))));
     }
     if let Some(times) = array.as_primitive_opt::<TimestampMicrosecondType>() {
-        // PostgreSQL counts from the year 2000, which tells which way a half goes.
+        // PostgreSQL counts from the year 2000, which decides the direction in which halves are rounded.
         let since_epoch = |us: i64| match us.checked_sub(POSTGRES_EPOCH_US).filter(|_| is_instant(us)) {
             Some(since) => round(since, step).saturating_add(POSTGRES_EPOCH_US),
             None => us,
@@ -62,7 +62,7 @@ pub fn truncated_interval(length: IntervalMonthDayNano, last: IntervalField) -> 
     }
 }
 
-/// The least difference of two values, in microseconds; `None` if it is one.
+/// The resolution of a precision in microseconds, or `None` if it is one microsecond.
 fn step(precision: u8) -> Option<i64> {
     6_u32.checked_sub(precision.into()).filter(|digits| *digits > 0).map(|digits| 10_i64.pow(digits))
 }

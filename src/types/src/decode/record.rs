@@ -1,4 +1,4 @@
-//! Rows from text and binary, into a column a field.
+//! Decodes composite values from text and binary form into one column per field.
 
 use super::binary::{Reader, too_short};
 use super::builder::{ColumnBuilder, InputStyle};
@@ -9,12 +9,12 @@ use arrow::datatypes::DataType;
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use std::sync::Arc;
 
-/// A column of rows that grows.
+/// Builds a column of composite values.
 #[derive(Debug)]
 pub(super) struct RecordBuilder {
     pub(super) fields: Vec<ColumnBuilder>,
     pub(super) valid: Vec<bool>,
-    /// Whether the type has a name: rows of others are not read.
+    /// Whether the type has a name. Anonymous records cannot be read from text.
     named: bool,
 }
 
@@ -50,7 +50,7 @@ impl RecordBuilder {
         })
     }
 
-    /// Also of a type without a name: each value says its own.
+    /// Appends a value in binary form. This also works for anonymous records, because each field carries its type.
     pub(super) fn append_binary(&mut self, bytes: &[u8]) -> Result<()> {
         let mut reader = Reader::new(bytes);
         let count = reader.i32()?;
@@ -112,7 +112,7 @@ fn malformed(text: &str, detail: &str) -> Error {
     Error::new(SqlState::INVALID_TEXT_REPRESENTATION, message).with_detail(detail)
 }
 
-/// The values of `(1,"a b",)`; what is empty and not quoted is NULL.
+/// Splits `(1,"a b",)` into its fields. An empty, unquoted field is NULL.
 fn split(text: &str, count: usize) -> Result<Vec<Option<String>>> {
     let space = |c: char| c.is_ascii_whitespace() || c == '\x0b';
     let inside = text.trim_start_matches(space).strip_prefix('(');
@@ -125,7 +125,7 @@ fn split(text: &str, count: usize) -> Result<Vec<Option<String>>> {
         let Some(c) = rest.next() else { return Err(malformed(text, "Unexpected end of input.")) };
         match c {
             ',' | ')' if !quoted => {
-                // No parentheses around nothing are a row without fields.
+                // For a type without fields, `()` holds no value, not one NULL.
                 if count > 0 {
                     values.push((!is_null).then(|| std::mem::take(&mut value)));
                 }

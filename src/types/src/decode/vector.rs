@@ -1,4 +1,4 @@
-//! A growing column of `vector` or `halfvec`.
+//! Builds a column of `vector` or `halfvec`.
 
 use crate::vector::Dense;
 use arrow::array::{ArrayRef, FixedSizeListArray, Float16Array, Float32Array, ListArray};
@@ -8,7 +8,7 @@ use half::f16;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
-/// Room for the first elements: memory that is asked for in large pieces has to be cleared first, more of it than a few rows need.
+/// Limits the initial capacity, because a large allocation must be cleared first, which is wasted on a few rows.
 const FIRST_FLOATS: usize = 16 << 10;
 
 /// Rows of one dense type, of one dimension or of any.
@@ -18,7 +18,7 @@ pub(super) struct DenseBuilder {
     dim: Option<u16>,
     /// Elements; those of `halfvec` are rounded already.
     floats: Vec<f32>,
-    /// How many to make room for once the next comes: as many as the batch before had.
+    /// The number of elements to reserve when the next row arrives, taken from the previous batch.
     expected: usize,
     /// Where each row ends, if rows may differ in dimension.
     ends: Vec<i32>,

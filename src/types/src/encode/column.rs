@@ -1,4 +1,4 @@
-//! Reads one Arrow column value by value into an output buffer.
+//! Encodes the values of one Arrow column into an output buffer, one at a time.
 
 use super::float::put_rounded;
 use super::scalar::*;
@@ -35,7 +35,7 @@ pub struct OutputStyle {
     pub dates: DateStyle,
     /// The setting IntervalStyle.
     pub intervals: IntervalStyle,
-    /// bytea_output is escape, else hex.
+    /// Whether bytea_output is `escape`, as opposed to `hex`.
     pub escape_bytea: bool,
     /// Floats are rounded to this many digits less than their type is sure of. `None` means the shortest exact form.
     pub fewer_float_digits: Option<u32>,
@@ -104,7 +104,7 @@ impl ColumnEncoder {
     pub fn new(ty: &SqlType, array: &ArrayRef, style: &OutputStyle) -> Result<ColumnEncoder> {
         let source = match source_of(ty, array, style)? {
             Some(source) => source,
-            // An Arrow type that only some function of the engine makes: bring it to the usual one.
+            // Some functions of the engine return an unusual Arrow type, which is converted to the usual one.
             None => {
                 let usual = convert(array, &ty.arrow_type())?;
                 source_of(ty, &usual, style)?

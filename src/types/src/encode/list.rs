@@ -175,7 +175,7 @@ fn put_items(items_of: Range<usize>, items: &ColumnEncoder, out: &mut Vec<u8>) -
     Ok(())
 }
 
-/// Runs `put` and writes before its bytes how many they are.
+/// Runs `put` and prefixes its output with the length in bytes.
 pub fn put_sized(out: &mut Vec<u8>, put: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);

@@ -1,11 +1,11 @@
-//! Rows: `(1,"a b",)` and their binary form.
+//! Encodes composite values in text form, such as `(1,"a b",)`, and in binary form.
 
 use super::column::ColumnEncoder;
 use super::list::put_sized;
 use crate::oids;
 use quiver_base::Result;
 
-/// The text form: nothing at all is NULL.
+/// Writes the text form, in which a NULL field is empty.
 pub(super) fn text(fields: &[ColumnEncoder], row: usize, out: &mut Vec<u8>) -> Result<()> {
     out.push(b'(');
     for (position, field) in fields.iter().enumerate() {
@@ -39,7 +39,7 @@ fn quote(out: &mut Vec<u8>, start: usize) {
     out.push(b'"');
 }
 
-/// The binary form: how many fields, then of each the type's oid and the value with its length.
+/// Writes the binary form: the number of fields, then each field's type oid, length and value.
 pub(super) fn binary(fields: &[ColumnEncoder], row: usize, out: &mut Vec<u8>) -> Result<()> {
     out.extend_from_slice(&(fields.len() as i32).to_be_bytes());
     for field in fields {

@@ -125,7 +125,7 @@ struct IntervalWriter<'a> {
 }
 
 impl IntervalWriter<'_> {
-    /// A sign is written where it is needed: on what is negative, and on what is positive after something negative.
+    /// Writes a count with its unit. The sign is written for a negative count, and for a positive one after a negative one.
     fn unit(&mut self, count: i32, name: &str) {
         if count == 0 {
             return;

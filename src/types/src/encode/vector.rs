@@ -26,7 +26,7 @@ impl Floats {
         }
     }
 
-    /// Whether they are what usually carries the type.
+    /// Whether these elements have the usual float width for the type.
     pub(super) fn carry(&self, ty: &SqlType) -> bool {
         matches!((self, ty), (Floats::Single(_), SqlType::Vector(_)) | (Floats::Half(_), SqlType::Halfvec(_)))
     }

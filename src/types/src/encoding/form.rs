@@ -1,13 +1,13 @@
-//! How the bytes of an encoding are divided into characters, and which are none, by PostgreSQL's rules.
+//! Divides the bytes of an encoding into characters and validates them, by PostgreSQL's rules.
 
-/// Encodings of the same build.
+/// A family of encodings with the same byte structure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// The server's own text.
+    /// UTF-8, the server's encoding.
     Utf8,
-    /// Of Emacs; there is no way from it to UTF-8.
+    /// Emacs's MULE encoding, which has no conversion to UTF-8.
     Mule,
-    /// A byte a character.
+    /// One byte per character.
     Single,
     /// EUC with single bytes after 0x8e and pairs after 0x8f.
     Euc,
@@ -24,7 +24,7 @@ pub(super) enum Form {
     Johab,
 }
 
-/// Codes of four bytes of GB18030 are counted from here in their own order, which has gaps as bytes.
+/// The base of GB18030's four-byte codes. They are numbered consecutively from here, because their byte values have gaps.
 const FOUR: u32 = 1 << 24;
 
 fn is_euc(byte: u8) -> bool {
@@ -32,7 +32,7 @@ fn is_euc(byte: u8) -> bool {
 }
 
 impl Form {
-    /// How many bytes the character has that begins here, as its first bytes say.
+    /// The length in bytes of the character at the start of `bytes`, according to its leading bytes.
     pub(super) fn length(self, bytes: &[u8]) -> usize {
         let [first, rest @ ..] = bytes else { return 0 };
         match (self, first) {
@@ -64,7 +64,7 @@ impl Form {
             (Form::ShiftJis, [lead, trail]) => {
                 matches!(lead, 0x81..=0x9f | 0xe0..=0xfc) && matches!(trail, 0x40..=0x7e | 0x80..=0xfc)
             }
-            // PostgreSQL's own mark of bytes that are no text.
+            // PostgreSQL reserves this pair to mark invalid text.
             (Form::Pairs, [0x8d, b' ']) => false,
             (Form::Pairs, [_, trail]) => *trail != 0,
             (Form::Gb18030, [lead, trail]) => {
@@ -78,7 +78,7 @@ impl Form {
         is_valid.then_some(length)
     }
 
-    /// A character's bytes as the number that tables have.
+    /// Converts a character's bytes to the code that the conversion tables use.
     pub(super) fn code(self, character: &[u8]) -> u32 {
         match (self, character) {
             (Form::Gb18030, [a, b, c, d]) => {
@@ -89,7 +89,7 @@ impl Form {
         }
     }
 
-    /// Writes the bytes of such a number.
+    /// Writes the bytes of a code from the conversion tables.
     pub(super) fn put(self, code: u32, out: &mut Vec<u8>) {
         let bytes = match (self, code.checked_sub(FOUR)) {
             (Form::Gb18030, Some(place)) => {

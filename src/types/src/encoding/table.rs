@@ -1,4 +1,4 @@
-//! Which characters an encoding has: PostgreSQL's conversions, as `scripts/dump-encodings` wrote them down. That program describes the format.
+//! PostgreSQL's conversion tables, as dumped by `scripts/dump-encodings`. That script describes the format.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,11 +15,11 @@ pub(super) struct Table {
     pairs: Vec<[char; 2]>,
 }
 
-/// Numbers by number.
+/// A map from numbers to numbers.
 #[derive(Debug, Default)]
 struct Map {
     single: HashMap<u32, u32>,
-    /// Where both sides count on: how many, and the first of the other side, by the first of this one.
+    /// Runs of consecutive keys with consecutive values: the first key maps to the run's length and its first value.
     runs: BTreeMap<u32, (u32, u32)>,
 }
 
@@ -93,7 +93,7 @@ impl Map {
     }
 }
 
-/// What is left of the data; it is part of the program, so that nothing is missing.
+/// The unread part of the data. The data is compiled into the binary, so it cannot be truncated.
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
@@ -120,7 +120,7 @@ impl<'a> Input<'a> {
         self.take(width).iter().fold(0, |number, byte| number << 8 | u32::from(*byte))
     }
 
-    /// Gives every run of both sides with its length, single ones one by one.
+    /// Calls `put` for each run of keys and values with its length. An isolated entry is a run of length one.
     fn runs(&mut self, width: usize, mut put: impl FnMut(u32, u32, u32)) {
         let mut start = 0;
         for _ in 0..self.number() {

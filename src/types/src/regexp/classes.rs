@@ -82,13 +82,13 @@ pub(super) fn single(c: char) -> ClassUnicode {
     ClassUnicode::new([ClassUnicodeRange::new(c, c)])
 }
 
-/// With each letter also its small and its capital one.
+/// Adds the lower-case and upper-case form of each letter to a class.
 pub(super) fn in_either_case(class: &mut ClassUnicode) {
     const MAX: u32 = 10_000;
     let count: u32 =
         class.ranges().iter().map(|range| u32::from(range.end()) - u32::from(range.start())).sum();
     if count > MAX {
-        // What is as large as that has both of nearly every letter anyway.
+        // A class this large already has both cases of nearly every letter.
         return class.case_fold_simple();
     }
     let mut others = Vec::new();
@@ -128,7 +128,7 @@ pub(super) fn bracket(
         if c == ']' && at > first {
             return Ok((class, negated, at + 1));
         }
-        // A hyphen is one at either end only.
+        // A hyphen is literal only at either end.
         if c == '-' && at > first && text.get(at + 1) != Some(&']') {
             return Err(invalid(RANGE));
         }

@@ -5,12 +5,12 @@ use super::syntax::*;
 use quiver_base::Result;
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
-/// The most that a bound may say.
+/// The largest repetition count in a bound.
 const BOUND_MAX: u32 = 255;
-/// How deep parentheses may stand in each other.
+/// The maximum nesting depth of parentheses.
 const DEPTH_MAX: usize = 250;
 
-/// A text as a tree, and how many groups it has.
+/// Parses a pattern. Returns its syntax tree and the number of capturing groups.
 pub fn parse(text: &str, options: Options) -> Result<(Node, usize)> {
     let mut parser = Parser {
         text: text.chars().collect(),
@@ -68,7 +68,7 @@ impl Parser {
         self.options.flavor == Flavor::Basic
     }
 
-    /// `***:`, `***=` and `(?i)` before all else.
+    /// Parses `***:`, `***=` and `(?i)` at the start of the pattern.
     fn prefix(&mut self) -> Result<()> {
         if self.options.flavor == Flavor::Literal {
             return Ok(());
@@ -96,7 +96,7 @@ impl Parser {
         if self.eat(")") { Ok(()) } else { Err(invalid(OPTION)) }
     }
 
-    /// What means nothing: comments, and white space in the expanded form.
+    /// Skips comments, and white space in the expanded syntax.
     fn skip(&mut self) {
         loop {
             let before = self.at;
@@ -184,7 +184,7 @@ impl Parser {
         }
     }
 
-    /// What all forms have alike.
+    /// Parses the atoms that all flavors share.
     fn common_atom(&mut self, c: char) -> Result<Node> {
         Ok(match c {
             '^' if self.options.anchors_at_newline => Node::Anchor(Anchor::LineStart),
@@ -315,7 +315,7 @@ impl Parser {
             let digits = self.rest().iter().take_while(|c| c.is_ascii_digit()).take(255);
             let digits: String = digits.collect();
             let group = digits.parse().unwrap_or(usize::MAX);
-            // More digits are a reference if there are so many groups, and else a character in octal.
+            // Several digits are a back reference if that many groups exist, and an octal character code otherwise.
             if digits.len() == 1 || group <= self.groups {
                 self.at += digits.len();
                 return self.reference(group);
@@ -329,7 +329,7 @@ impl Parser {
         })
     }
 
-    /// An atom with what says how often it stands there.
+    /// Applies the quantifier that follows an atom, if there is one.
     fn quantified(&mut self, atom: Node) -> Result<Node> {
         let sign = match (self.peek(), self.is_basic()) {
             (Some('*'), _) => Some((0, None)),
@@ -339,7 +339,7 @@ impl Parser {
         };
         let is_bound = match self.rest() {
             ['\\', '{', ..] => self.is_basic(),
-            // A brace before anything else is one.
+            // A brace that no digit follows is literal.
             ['{', digit, ..] => !self.is_basic() && digit.is_ascii_digit(),
             _ => false,
         };
@@ -360,7 +360,7 @@ impl Parser {
         Ok(Node::Repeat { inner: Box::new(atom), min, max, greed })
     }
 
-    /// `{2}`, `{2,}`, `{2,5}`: the least, the most, and whether it is one number.
+    /// Parses `{2}`, `{2,}` or `{2,5}`. Returns the minimum, the maximum, and whether only one number was written.
     fn bound(&mut self) -> Result<(u32, Option<u32>, bool)> {
         let is_basic = self.is_basic();
         self.at += if is_basic { 2 } else { 1 };
@@ -391,7 +391,7 @@ impl Parser {
     }
 }
 
-/// What a backslash before this text makes of it, if a character or a class: that, and how long it was written.
+/// Parses the text after a backslash as a character or a class. Returns the item and its length in the pattern.
 fn escaped_item(text: &[char]) -> Result<(EscapedItem, usize)> {
     let letter = *text.first().ok_or_else(|| invalid(ESCAPE))?;
     if let Some(class) = shorthand(letter) {

@@ -1,9 +1,9 @@
-//! Regular expressions as trees, the options that change what their text means, and PostgreSQL's words for what is wrong with one.
+//! The syntax tree of a regular expression, the options that affect parsing, and PostgreSQL's error messages.
 
 use quiver_base::{Error, Result, SqlState};
 use regex_syntax::hir::ClassUnicode;
 
-/// How a text is read.
+/// The syntax in which a pattern is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Flavor {
     /// PostgreSQL's own, with escapes, constraints and options in the text.
@@ -16,7 +16,7 @@ pub(super) enum Flavor {
     Literal,
 }
 
-/// What flags and the beginning of a text say.
+/// The options set by flags and by the prefix of a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Options {
     pub(super) flavor: Flavor,
@@ -30,7 +30,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// By the letters of an argument; 22023 for one that is none.
+    /// Parses the letters of a flags argument. Fails with 22023 for an unknown letter.
     pub fn from_flags(flags: &str) -> Result<Options> {
         let mut options = Options {
             flavor: Flavor::Advanced,
@@ -48,7 +48,7 @@ impl Options {
         Ok(options)
     }
 
-    /// By one letter; whether there is such an option.
+    /// Applies one flag, and returns whether the flag is known.
     pub(super) fn set(&mut self, flag: char) -> bool {
         match flag {
             'b' => self.flavor = Flavor::Basic,
@@ -96,7 +96,7 @@ pub enum Greed {
     Longest,
     /// `*?`.
     Shortest,
-    /// `{m}`: as what it repeats.
+    /// `{m}`, which has the greediness of the repeated expression.
     Own,
 }
 
@@ -107,7 +107,7 @@ pub enum Node {
     Class(ClassUnicode),
     /// A condition on the position.
     Anchor(Anchor),
-    /// What follows, or what comes before, matches or does not.
+    /// A lookahead or lookbehind constraint.
     Look {
         /// Whether it looks at the text that follows.
         ahead: bool,
@@ -142,7 +142,7 @@ pub enum Node {
     Choice(Vec<Node>),
 }
 
-/// What is wrong with a text, in PostgreSQL's words.
+/// The error for an invalid pattern, with PostgreSQL's message.
 pub fn invalid(what: &str) -> Error {
     Error::new(SqlState::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {what}"))
 }

@@ -7,14 +7,14 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 /// Which of the two types a bit string is read as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BitLength {
-    /// `bit(n)`: exactly so many; any number if it is not given.
+    /// `bit(n)`: exactly n bits, or any number if n is not given.
     Exactly(Option<u32>),
-    /// `bit varying(n)`: at most so many.
+    /// `bit varying(n)`: at most n bits.
     AtMost(Option<u32>),
 }
 
 impl BitLength {
-    /// Of a bit type; `None` for all others.
+    /// The length constraint of a bit type, or `None` for other types.
     pub fn of(ty: &SqlType) -> Option<BitLength> {
         match ty {
             SqlType::Bit(length) => Some(BitLength::Exactly(*length)),
@@ -23,7 +23,7 @@ impl BitLength {
         }
     }
 
-    /// Whether a string of this length fits: 22026 and 22001.
+    /// Fails with 22026 or 22001 if a string of this length does not fit.
     pub fn check(self, length: u32) -> Result<()> {
         match self {
             BitLength::Exactly(Some(wanted)) if wanted != length => Err(Error::new(

@@ -1,5 +1,5 @@
 //! Casts between pgvector's types, bit strings, arrays and integers, a column at a time, with pgvector's and PostgreSQL's
-//! checks. What goes through text is not done here.
+//! checks. Casts through the text form are done elsewhere.
 
 use super::{BitLength, Dense, Vectors, check_expected_dim, check_nnz};
 use arrow::array::{
@@ -76,8 +76,8 @@ pub fn to_text(array: &ArrayRef) -> Result<StringArray> {
     Ok(out.finish())
 }
 
-/// A dense column or `real[]` of the given Arrow type from one optional list of elements a row. Elements of `halfvec` are
-/// rounded by whoever computes them.
+/// Builds a dense column or `real[]` of the given Arrow type from one optional list of elements per row. The caller must
+/// round the elements of a `halfvec`.
 pub fn dense_column<V: AsRef<[f32]>>(
     ty: &DataType,
     rows: usize,
@@ -135,7 +135,7 @@ fn dense_to_dense(array: &ArrayRef, from: &SqlType, to: &SqlType) -> Result<Arra
     })
 }
 
-/// Which of the two dense types' words an error has.
+/// The dense type whose name appears in error messages.
 fn dense(ty: &SqlType) -> Dense {
     if matches!(ty, SqlType::Halfvec(_)) { Dense::Halfvec } else { Dense::Vector }
 }
@@ -242,7 +242,7 @@ fn bit_to_bit(array: &ArrayRef, to: &SqlType, explicit: bool) -> Result<ArrayRef
     Ok(Arc::new(out.finish()))
 }
 
-/// The lowest bits, the sign repeated in front of them.
+/// Casts integers to bit strings: keeps the lowest bits, or extends the sign if the string is longer.
 fn integer_to_bit(array: &ArrayRef, from: &SqlType, length: u32) -> Result<ArrayRef> {
     let width = if *from == SqlType::Int4 { 32 } else { 64 };
     let wide = cast(array, &DataType::Int64)?;

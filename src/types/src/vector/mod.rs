@@ -1,5 +1,5 @@
 //! pgvector's types as values: their text and binary forms, checks and errors, and casts between Arrow's list types and text.
-//! Knows no plans and no storage.
+//! The module does not depend on plans or storage.
 
 mod bits;
 mod cast;
