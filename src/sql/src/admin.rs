@@ -49,7 +49,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &AdminComma
     Ok(Outcome::Done(tag.to_owned()))
 }
 
-/// Who acts, as far as memberships and attributes decide what may be done.
+/// The current role and the attributes that decide what it may do.
 struct Actor {
     id: u32,
     superuser: bool,
@@ -72,7 +72,7 @@ fn actor(ctx: &StatementContext<'_>) -> Actor {
     }
 }
 
-/// A role that was made by somebody, or is one of the first two.
+/// Looks up a user-created role or one of the two initial roles by name.
 fn role_named(ctx: &StatementContext<'_>, name: &str) -> Result<Role> {
     ctx.txn.catalog().role(name).cloned().ok_or_else(|| no_role(name))
 }

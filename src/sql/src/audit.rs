@@ -1,5 +1,5 @@
 //! The audit log: one line in the server's log for each login, refusal and change of the catalog, if `quiver.audit_log` is on.
-//! Whatever a client has written goes into a field, which the log quotes and escapes, so that it cannot forge a line.
+//! All client-supplied text goes into fields, which the log quotes and escapes, so that a client cannot forge a line.
 
 use crate::outcome::Outcome;
 use quiver_analyzer::context::StatementContext;
@@ -10,7 +10,7 @@ use quiver_parser::{Parsed, Statement};
 use quiver_settings::Settings;
 use std::net::SocketAddr;
 
-/// The target of these lines, which the log shows whatever its level is.
+/// The tracing target of audit lines, which are shown at any log level.
 const TARGET: &str = "quiver::audit";
 /// A field is cut off after this many bytes.
 const FIELD_BYTES_MAX: usize = 16 << 10;

@@ -1,4 +1,4 @@
-//! BACKUP, SHOW BACKUPS and RESTORE TABLE: for superusers, as a backup has everybody's rows.
+//! BACKUP, SHOW BACKUPS and RESTORE TABLE. They require a superuser, because a backup contains every role's rows.
 
 mod counterparts;
 
@@ -23,9 +23,9 @@ use quiver_wire::notice::Notice;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Bytes of a backup's objects that RESTORE TABLE keeps on this machine's disk while it reads them.
+/// The size of the local disk cache that RESTORE TABLE uses for a backup's objects.
 const CACHE_BYTES: u64 = 4 << 30;
-/// Batches of a restored table that wait to be written.
+/// The maximum number of restored batches queued for writing.
 const BATCHES_WAITING: usize = 2;
 
 const TIME: SqlType = SqlType::Timestamptz(None);
@@ -176,12 +176,12 @@ async fn restore_table(ctx: &mut StatementContext<'_>, restore: &RestoreTable) -
         }
         Err(error) => Err(error),
     };
-    // Only what was cached for this statement is in it.
+    // The directory holds only this statement's cache.
     drop(std::fs::remove_dir_all(&scratch));
     restored.map(|rows| Outcome::Done(format!("RESTORE {rows}")))
 }
 
-/// Makes the table and fills it with the rows that it had.
+/// Creates the table and copies its rows from the backup.
 async fn copy_rows(
     ctx: &mut StatementContext<'_>,
     restore: &RestoreTable,
@@ -190,7 +190,7 @@ async fn copy_rows(
 ) -> Result<usize> {
     let own = ctx.txn.database();
     let catalog = opened.catalog();
-    // By its name: the backup may be another cluster's, which has other oids.
+    // Match by name, because the backup may come from another cluster with different OIDs.
     let database = catalog.databases.values().find(|database| database.name == own.name);
     let database = database.cloned().ok_or_else(|| {
         let message = format!("the backup has no database \"{}\"", own.name);
@@ -246,13 +246,13 @@ async fn copy_rows(
     Ok(rows)
 }
 
-/// A time in the session's form, in microseconds since 1970.
+/// Parses a timestamp with the session's settings, into microseconds since 1970.
 fn moment(ctx: &StatementContext<'_>, text: Option<&str>) -> Result<Option<u64>> {
     let style = ctx.settings.input_style(ctx.session.transaction_start_us());
     text.map(|text| read_moment(text, &style)).transpose()
 }
 
-/// A time as PostgreSQL reads it in UTC, in microseconds since 1970; `latest` is after all others.
+/// Parses a timestamp as PostgreSQL does in UTC, into microseconds since 1970. `latest` is later than any other time.
 pub fn parse_moment(text: &str) -> Result<u64> {
     read_moment(text, &InputStyle { now_us: quiver_backends::now_us(), ..InputStyle::default() })
 }

@@ -1,4 +1,4 @@
-//! Brings the batches that a plan gives to the names and types that its statement was analysed to have.
+//! Converts a plan's output batches to the column names and types that analysis determined for the statement.
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::buffer::OffsetBuffer;
@@ -11,7 +11,7 @@ use quiver_exec::Rows;
 use quiver_types::{CastContext, cast_array, to_datafusion};
 use std::sync::Arc;
 
-/// A batch with the columns' types brought to what the schema says.
+/// Casts a batch's columns to the types of `schema`.
 pub(crate) fn conform(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
     let style = quiver_types::CastStyle::utc();
     let columns = batch
@@ -36,7 +36,7 @@ pub(crate) fn conform(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordB
     Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
 }
 
-/// A stream whose batches are brought to the types that the schema says.
+/// Casts a stream's batches to the types of `schema`.
 pub(crate) fn conform_stream(
     stream: SendableRecordBatchStream,
     schema: &SchemaRef,

@@ -1,4 +1,4 @@
-//! Makes of an index's expression and condition, which the catalog keeps as text, what storage evaluates.
+//! Compiles an index's expression and predicate, which the catalog stores as text, into a form that storage can evaluate.
 
 use datafusion::common::{Column as ColumnName, DFSchema, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
@@ -57,7 +57,7 @@ pub(crate) fn server_binder(
     Ok(Binder::of_server(cluster, engine, &text_search)?.with_routines(&routines))
 }
 
-/// The rows of an index.
+/// Plans a scan of the rows that an index covers.
 fn rows_of(binder: &Binder, table: &Arc<Table>, index: &Index) -> Result<LogicalPlanBuilder> {
     let plan = LogicalPlanBuilder::from(binder.scan(table)?);
     let Some(predicate) = &index.predicate else { return Ok(plan) };
@@ -93,7 +93,8 @@ impl IndexCompiler for Compiler {
                 return futures::executor::block_on(compile_key(&self.engine, &binder.state, &plan, ty));
             }
         };
-        // Rows that are not in the index have no key; of other indexes they are found, too, and left out by the query.
+        // For a unique index, rows outside the predicate have no key. Other indexes return those rows too, and the query filters
+        // them out.
         let plan = match index.unique && matches!(part, KeyPart::One(0) | KeyPart::All) {
             true => rows_of(&binder, &table, index)?,
             false => LogicalPlanBuilder::from(binder.scan(&table)?),
@@ -133,7 +134,7 @@ impl IndexCompiler for Compiler {
     fn compile(&self, table: &Table, index: &Index) -> Result<Indexed> {
         let binder = self.binder(index)?;
         let key = index.columns.first().ok_or_else(|| Error::internal("an index without a key"))?;
-        // Without keys of its own: a condition on one would be looked up and not filtered by.
+        // Remove the indexes, or a condition on an indexed key would become a lookup instead of a filter.
         let table = Arc::new(Table { indexes: Vec::new(), ..table.clone() });
         let plan = rows_of(&binder, &table, index)?;
         let schema = plan.schema().clone();
@@ -144,7 +145,7 @@ impl IndexCompiler for Compiler {
             .map_err(from_datafusion)?;
         let of = IndexedType::of(&ty).ok_or_else(|| Error::internal(format!("an index over {ty}")))?;
         let provider = CollectionTable::new(table, false);
-        // Planning waits for nothing: the table has no rows to be counted.
+        // Blocking is safe: planning never waits here, because the table has no rows to count.
         futures::executor::block_on(compile_index(&self.engine, &binder.state, &provider, &plan, of))
     }
 }
@@ -166,7 +167,7 @@ pub(crate) fn as_written(table: &Table, sql: &str) -> Result<ast::Expr> {
 
 fn written(table: &Table, expr: &ast::Expr) -> Option<ast::Expr> {
     match expr {
-        // A label has its type from what it is compared with: the type itself may be as new as the table.
+        // An enum label takes its type from the other operand. The cast is dropped because the type may be as new as the table.
         ast::Expr::Cast { expr: inner, data_type, .. } if is_enum(table, data_type) => match &**inner {
             label @ ast::Expr::Value(_) => Some(label.clone()),
             _ => None,
@@ -225,7 +226,7 @@ fn is_enum(table: &Table, ty: &DataType) -> bool {
     }
 }
 
-/// Without parentheses, and without the cast of a whole array.
+/// Strips parentheses and casts to array types.
 fn plain(mut expr: &ast::Expr) -> &ast::Expr {
     loop {
         expr = match expr {

@@ -1,5 +1,5 @@
 //! The SQL server: connections, sessions, the plan cache, and DDL, DML and COPY over transactions.
-//! Knows nothing of shards on disk or of Raft.
+//! This crate does not depend on how shards are stored or replicated.
 
 mod admin;
 mod audit;

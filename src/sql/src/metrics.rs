@@ -1,4 +1,4 @@
-//! Counters of connections and statements, and how long statements took.
+//! Connection and statement counters, and statement latency histograms.
 
 use quiver_backends::{Backends, Workers};
 use quiver_base::SqlState;
@@ -17,15 +17,15 @@ pub(crate) struct SqlMetrics {
     connections_total: AtomicU64,
     errors_total: AtomicU64,
     failed_logins_total: AtomicU64,
-    /// In the order of [`FAULTS`].
+    /// Error counts, in the order of [`FAULTS`].
     faults: [AtomicU64; FAULTS.len()],
     busy_polls_total: AtomicU64,
     busy_polls_found_total: AtomicU64,
-    /// By [`StatementKind`].
+    /// One histogram per [`StatementKind`].
     latencies: [Latencies; KINDS.len()],
 }
 
-/// The errors that an operator has to look into: the start of their SQLSTATEs, and their label.
+/// The errors that an operator must investigate, as SQLSTATE prefix and metric label.
 const FAULTS: [(&str, &str); 5] = [
     ("53100", "disk_full"),
     ("53200", "out_of_memory"),
@@ -34,7 +34,7 @@ const FAULTS: [(&str, &str); 5] = [
     ("XX", "corruption"),
 ];
 
-/// What a statement does, as far as latencies are told apart.
+/// The statement categories that have separate latency histograms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // say it themselves
 pub(crate) enum StatementKind {
@@ -43,17 +43,17 @@ pub(crate) enum StatementKind {
     Update,
     Delete,
     Copy,
-    /// BEGIN, COMMIT and their like.
+    /// BEGIN, COMMIT and other transaction control.
     Transaction,
     /// CREATE, ALTER, DROP, …
     Definition,
     Other,
 }
 
-/// Their names, in the same order.
+/// The labels of the statement kinds, in the same order.
 const KINDS: [&str; 8] = ["select", "insert", "update", "delete", "copy", "transaction", "ddl", "other"];
 
-/// Upper bounds of latencies that are counted together, in microseconds; what took longer is counted after them.
+/// The upper bounds of the latency buckets, in microseconds. A final bucket counts longer statements.
 const BOUNDS_US: [u64; 16] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000, 5_000_000, 10_000_000,
@@ -66,7 +66,7 @@ struct Latencies {
 }
 
 impl StatementKind {
-    /// By the tag that a client is told.
+    /// Classifies a statement by its command tag.
     pub(crate) fn of_tag(tag: &str) -> StatementKind {
         match &tag[..tag.bytes().position(|byte| byte == b' ').unwrap_or(tag.len())] {
             "SELECT" | "FETCH" => StatementKind::Select,
@@ -179,13 +179,13 @@ impl SqlMetrics {
         self.errors_total.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// One that was accepted.
+    /// Counts an accepted connection.
     pub(crate) fn connected(&self) {
         self.connections_total.fetch_add(1, Ordering::Relaxed);
         self.connections.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// One that has ended.
+    /// Counts a closed connection.
     pub(crate) fn disconnected(&self) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }

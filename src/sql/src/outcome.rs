@@ -1,4 +1,4 @@
-//! What a statement gives back.
+//! The result of executing a statement.
 
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use quiver_wire::backend::CopyFormat;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// What executing a statement gave.
+/// The result of a statement: rows, a command tag or a COPY transfer.
 pub(crate) enum Outcome {
     /// Rows, then a tag `{tag} {n}` with the number of rows (`SELECT 5`), or the fixed tag.
     Rows { schema: SchemaRef, rows: Rows, tag: Tag },
@@ -20,7 +20,7 @@ pub(crate) enum Outcome {
     Done(String),
     /// COPY … FROM STDIN: the client sends data.
     CopyIn(Box<dyn CopySink>),
-    /// COPY … TO STDOUT: one item a CopyData message (a line, or a binary tuple; the header and trailer too).
+    /// COPY … TO STDOUT, with one CopyData message for each line or binary tuple, and for the header and trailer.
     CopyOut { format: CopyFormat, stream: BoxStream<'static, Result<CopyChunk>> },
 }
 
@@ -29,16 +29,16 @@ pub(crate) enum Outcome {
 pub(crate) enum Tag {
     /// `SELECT n`, n counted as rows are sent.
     Counted(&'static str),
-    /// As it is: `INSERT 0 3` with RETURNING.
+    /// A fixed tag, such as `INSERT 0 3` with RETURNING.
     Fixed(String),
 }
 
-/// A piece of COPY output: CopyData messages one after the other, with how many rows they complete.
+/// A chunk of COPY output: consecutive CopyData messages and the number of rows that they complete.
 #[derive(Clone, Debug)]
 pub(crate) struct CopyChunk {
     /// Payloads, each sent as one CopyData message.
     pub messages: Vec<Bytes>,
-    /// Rows among them, for the tag.
+    /// The number of rows in the chunk, for the command tag.
     pub rows: u64,
 }
 
@@ -66,11 +66,11 @@ pub(crate) enum CopyColumn {
     Halfvec(u16),
 }
 
-/// Takes the data of COPY … FROM STDIN.
+/// Receives the data of COPY … FROM STDIN.
 pub(crate) trait CopySink: Send {
-    /// What to tell the client.
+    /// The format to announce to the client.
     fn format(&self) -> CopyFormat;
-    /// Takes more bytes; their borders mean nothing. Writes full batches as it goes, so that what it holds stays bounded.
+    /// Accepts more bytes, which may be split anywhere. Full batches are written immediately, so memory use stays bounded.
     fn data<'a>(&'a mut self, ctx: &'a mut StatementContext<'_>, bytes: Bytes) -> BoxFuture<'a, Result<()>>;
     /// Prepares for data whose vectors a gateway withholds, if the COPY allows that.
     fn allow_bypass(&mut self, _ctx: &StatementContext<'_>) -> Option<CopyShape> {
@@ -85,6 +85,6 @@ pub(crate) trait CopySink: Send {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async { Err(Error::internal("this COPY takes no withheld vectors")) })
     }
-    /// The end: writes what is left and returns how many rows came in.
+    /// Writes the remaining rows and returns the total number received.
     fn finish<'a>(self: Box<Self>, ctx: &'a mut StatementContext<'_>) -> BoxFuture<'a, Result<u64>>;
 }

@@ -1,6 +1,6 @@
-//! Plans that are used again. A session remembers the statements that it has analysed, by their text (`statements`); texts that differ in
-//! constants alone are one statement with parameters (`constants`); and an analysed query keeps the physical plan of its last run, with
-//! slots for the values of parameters (`kept_plan`).
+//! The plan cache. A session caches its analysed statements by text (`statements`). Texts that differ only in constants share one
+//! parameterized statement (`constants`). An analysed query caches a generic physical plan, with slots for the parameter values
+//! (`kept_plan`).
 
 mod cacheable;
 mod caller;

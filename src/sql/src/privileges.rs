@@ -83,12 +83,12 @@ pub(crate) fn see_catalog(ctx: &StatementContext<'_>) {
     ctx.settings.see_catalog(&ctx.txn.catalog(), ctx.session.database_id);
 }
 
-/// 42501.
+/// An insufficient-privilege error (42501).
 pub(crate) fn denied(message: impl Into<String>) -> Error {
     Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
 }
 
-/// 0LP01.
+/// An invalid-grant-operation error (0LP01).
 pub(crate) fn invalid_grant(message: impl Into<String>) -> Error {
     Error::new(SqlState::INVALID_GRANT_OPERATION, message)
 }

@@ -1,5 +1,5 @@
-//! Quotas of roles and databases for memory and for statements a second. The catalog has the limits; this node counts what its sessions use.
-//! Connections are limited in `backends`.
+//! Enforces the memory and statement-rate quotas of roles and databases. The catalog stores the limits, and each node counts the
+//! usage of its own sessions. Connections are limited in `backends`.
 
 mod rate;
 
@@ -15,17 +15,18 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-/// What the roles and databases that have quotas use on this node.
+/// The usage on this node of the roles and databases that have quotas.
 #[derive(Debug)]
 pub(crate) struct Accounts {
-    /// For sessions without a memory quota.
+    /// The resources of sessions without a memory quota.
     unlimited: Arc<Resources>,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// By holder and oid. An account outlives its sessions, so that a new connection does not begin with a full bucket.
+    /// The accounts by holder and OID. An account outlives its sessions, so that a new connection does not begin with a full
+    /// bucket.
     accounts: HashMap<(Holder, u32), Arc<Account>>,
     /// Sessions of one role in one database share an engine, because making one takes longer than connecting.
     resources: HashMap<(u32, DatabaseId), Weak<Resources>>,
@@ -65,7 +66,7 @@ impl PartialEq for Quota {
 pub(crate) struct SessionQuotas {
     pub(crate) catalog_version: u64,
     pub(crate) resources: Arc<Resources>,
-    /// Of its role and of its database.
+    /// The limits of the session's role and of its database.
     pub(crate) limits: [QuotaLimits; 2],
     rates: Vec<Quota>,
 }
@@ -87,7 +88,7 @@ impl Accounts {
         let mut session = SessionQuotas { catalog_version: catalog.version, ..self.unread() };
         let of_role = catalog.roles.get(&role);
         if of_role.is_some_and(|role| role.superuser) {
-            // The retention of the database holds for them too.
+            // The database's retention applies to superusers too.
             let limits = catalog.databases.get(&database).map(|it| Holder::Database.limits(&it.settings));
             session.limits[Holder::Database as usize].retention_ms = limits.unwrap_or_default().retention_ms;
             return Ok(session);
@@ -121,7 +122,8 @@ impl Accounts {
         if let Some(account) = accounts.get(&(holder, oid)) {
             return account.clone();
         }
-        // Accounts of dropped roles and databases go before the map grows. One that is in use may be newer than this catalog.
+        // Remove the accounts of dropped roles and databases before the map grows. An account in use may be newer than this
+        // catalog.
         if accounts.len() == accounts.capacity() {
             accounts.retain(|(holder, oid), account| {
                 Arc::strong_count(account) > 1

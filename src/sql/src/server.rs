@@ -1,4 +1,4 @@
-//! The server's side of connections: the listener, the threads that they live on, how one starts and logs in. Then a session serves it.
+//! Accepts client connections, assigns them to threads, and handles startup and login before a session takes over.
 
 mod answers;
 mod connection_threads;

@@ -1,5 +1,5 @@
-//! A parsed statement, sorted by who handles it, and the two steps every statement goes through: analyse, execute.
-//! Parsed once; never rewritten as text.
+//! The two steps that every statement goes through, analysis and execution, and the dispatch to its handler. A statement is
+//! parsed once and never rewritten as text.
 
 mod batches;
 mod bound;
@@ -51,23 +51,23 @@ use quiver_wire::backend::is_told;
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
-/// What a statement takes for each byte of its text while it is read, bound and planned.
+/// The memory charged per byte of a statement's text while it is parsed, bound and planned.
 pub(crate) const TEXT_COPIES: usize = 24;
 
 /// A statement whose names and types are known. Kept by prepared statements; holds no snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct Analyzed {
-    /// What was analysed.
+    /// The parsed statement.
     pub parsed: Arc<Parsed>,
-    /// One type a parameter.
+    /// The type of each parameter.
     pub params: Vec<SqlType>,
     /// The result's columns; `None` if it has no rows.
     pub columns: Option<SchemaRef>,
-    /// Whether the client may have been told the columns: they stay then.
+    /// Whether the columns may have been described to the client, after which they must not change.
     is_told: bool,
     /// Whether its parameters stand for constants, whose types a new analysis would have to infer again.
     is_auto_parameterized: bool,
-    /// The plan, and what it was made from: used again while that has not changed, and made again once it has.
+    /// The plan and its dependencies. It is reused until they change, and then rebuilt.
     plan: Arc<Mutex<Option<Arc<Plan>>>>,
 }
 
@@ -105,7 +105,7 @@ impl Analyzed {
         Analyzed { params, is_told: false, plan: Arc::default(), ..self.clone() }
     }
 
-    /// Whether it is a statement that is planned and means the same whenever it is read, as long as catalog and settings stay.
+    /// Whether the statement has a plan and means the same at any time, as long as the catalog and settings do not change.
     pub(crate) fn is_cacheable(&self) -> bool {
         let Statement::Plannable(statement) = &self.parsed.statement else { return false };
         self.has_reusable_plan() && !reads_clock(statement)
@@ -126,7 +126,7 @@ impl Analyzed {
             .is_some_and(|plan| matches!(plan.bound, Bound::Query(_)) && !plan.locked.is_empty())
     }
 
-    /// Whether catalog and settings are those that it was analysed by.
+    /// Whether the analysis is still valid for the current catalog and settings.
     pub(crate) fn is_current(&self, ctx: &StatementContext<'_>) -> bool {
         self.plan.lock().as_ref().is_some_and(|plan| plan.is_current(ctx) && !plan.has_older_literals)
     }
@@ -142,7 +142,7 @@ impl Analyzed {
         Some(Analyzed { params: params.collect(), plan: Arc::default(), ..self.clone() })
     }
 
-    /// Whether both keep one plan.
+    /// Whether both share the same plan.
     pub(crate) fn is_same(&self, other: &Analyzed) -> bool {
         Arc::ptr_eq(&self.plan, &other.plan)
     }
@@ -152,7 +152,8 @@ impl Analyzed {
         self.plan.lock().as_ref().and_then(|plan| Some(plan.bound.kept_plan()?.counts())).unwrap_or_default()
     }
 
-    /// The plan that goes with the catalog and settings of now; 0A000 if it has other columns.
+    /// Returns a plan for the current catalog and settings. Fails with 0A000 if its columns differ from those described to the
+    /// client.
     fn current_plan(&self, ctx: &StatementContext<'_>, statement: &ast::Statement) -> Result<Arc<Plan>> {
         if let Some(plan) = self.plan.lock().as_ref()
             && plan.is_current(ctx)
@@ -180,19 +181,20 @@ impl Analyzed {
     }
 }
 
-/// A bound statement with the names it was bound by.
+/// A bound statement and the state that its binding depended on.
 #[derive(Debug)]
 struct Plan {
     validity: Mutex<Validity>,
-    /// The database that it was bound by, and what was looked up there.
+    /// The database that it was bound against, and the objects that were looked up there.
     database: Arc<Database>,
     reads: Arc<Reads>,
     search_path: Vec<String>,
-    /// Casts print and read by it.
+    /// The settings that casts use for input and output.
     style: StyleMark,
-    /// How its literals were read.
+    /// The settings with which its literals were parsed.
     literals: InputStyle,
-    /// Whether they were read by earlier settings than `style`, so that a new statement with the same text cannot share the plan.
+    /// Whether the literals were parsed with older settings than `style`. A new statement with the same text cannot share the
+    /// plan then.
     has_older_literals: bool,
     bound: Bound,
     /// The tables whose rows its queries lock.
@@ -252,7 +254,7 @@ pub(crate) async fn analyze(
     }
 }
 
-/// Binds a statement that is planned; parameter types come with it, and what was looked up.
+/// Binds a plannable statement. Also returns its parameter types and the catalog objects that it looked up.
 pub(crate) fn bind(
     ctx: &StatementContext<'_>,
     statement: &ast::Statement,
@@ -261,7 +263,7 @@ pub(crate) fn bind(
     bind_reading(ctx, statement, declared, None)
 }
 
-/// As [`bind`], with the settings by which literals are read if these are not the current ones.
+/// Like [`bind`], but parses literals with the settings in `literals` if given.
 fn bind_reading(
     ctx: &StatementContext<'_>,
     statement: &ast::Statement,
@@ -327,7 +329,7 @@ fn same_columns(
     one.fields().len() == other.fields().len() && one.fields().iter().zip(other.fields()).all(same)
 }
 
-/// Runs a query by the plan that it keeps, if it has one that is still right. `None`: see [`execute`].
+/// Runs a query with its cached plan if that is still valid. On `None`, the caller must use [`execute`].
 pub(crate) fn execute_kept(
     ctx: &StatementContext<'_>,
     analyzed: &Analyzed,
@@ -360,7 +362,7 @@ pub(crate) async fn execute(
         let message = format!("cannot execute {command} in a read-only transaction");
         return Err(Error::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
     }
-    // What a statement that failed has left.
+    // Clear the state that a failed statement may have left.
     ctx.pending.suspend();
     match &analyzed.parsed.statement {
         Statement::Plannable(statement) => {
@@ -404,7 +406,7 @@ pub(crate) async fn execute(
     }
 }
 
-/// Runs a plan whose targets are locked, and then the checks and triggers that it has left for its end.
+/// Runs a plan whose targets are locked, and then its end-of-statement checks and triggers.
 async fn run_plan(
     ctx: &mut StatementContext<'_>,
     statement: &ast::Statement,
@@ -433,7 +435,7 @@ async fn run_plan(
     Ok(outcome)
 }
 
-/// Runs a statement that changes the catalog: again, if others have changed it before this one had its locks.
+/// Runs a statement that changes the catalog, and retries if another transaction changed it before the locks were acquired.
 async fn change_catalog(ctx: &mut StatementContext<'_>, statement: &Statement) -> Result<Outcome> {
     let told = ctx.notices.len();
     loop {
@@ -457,8 +459,9 @@ async fn run_ddl(ctx: &mut StatementContext<'_>, statement: &quiver_parser::ddl:
     outcome
 }
 
-/// Checks a statement's privileges and locks the tables whose rows it writes or locks, before it reads. Whether one of them was changed first:
-/// the statement is bound anew then, as in PostgreSQL, which knows tables only once it has locked them.
+/// Checks a statement's privileges and, before it reads, locks the tables whose rows it writes or locks. Returns true if one of
+/// them changed first. The statement must then be bound again, as in PostgreSQL, which reads a table's definition only after
+/// locking it.
 async fn lock_targets(ctx: &mut StatementContext<'_>, plan: &Plan) -> Result<bool> {
     plan.authorize(ctx)?;
     for table in plan.bound.targets() {
@@ -509,14 +512,15 @@ fn rows_of(query: &BoundQuery, rows: Rows) -> Outcome {
     Outcome::Rows { schema: query.schema.clone(), rows, tag: Tag::Counted("SELECT") }
 }
 
-/// 0A000: a client was told other columns. pgjdbc prepares such a statement again, and knows it by the routine.
+/// The error for result columns that differ from those described (0A000). pgjdbc recognizes it by the routine name and prepares
+/// the statement again.
 pub(crate) fn changed_result() -> Error {
     let message = "cached plan must not change result type";
     Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_routine("RevalidateCachedQuery")
 }
 
-/// Whether a statement may hold a literal that means the time at which it is read. Whatever looks like one counts, as the type may be said
-/// elsewhere.
+/// Whether a statement may contain a literal whose value depends on when it is parsed. Any string that looks like one counts,
+/// because its type may be given elsewhere.
 fn reads_clock(statement: &ast::Statement) -> bool {
     struct Clock;
     impl ast::Visitor for Clock {

@@ -176,7 +176,7 @@ pub(super) async fn drop(
         }
     }
     ctx.txn.edit(edits).await?;
-    // Nobody gets in until the transaction has ended.
+    // Refuse new connections until the transaction ends.
     ctx.txn.keep(closed);
     Ok("DROP DATABASE")
 }
@@ -212,10 +212,10 @@ fn in_use(database: &Database, others: usize) -> Error {
     Error::new(SqlState::OBJECT_IN_USE, message).with_detail(detail)
 }
 
-/// 42501 unless the database is the acting role's.
+/// Fails with 42501 unless the current role owns the database.
 pub(super) fn require_owner(ctx: &StatementContext<'_>, database: &Database) -> Result<()> {
     let access = access(ctx);
-    // The releases without privileges did not ask for INHERIT.
+    // Releases without privilege checks did not require INHERIT.
     if access.has_privileges_of(database.owner)
         || (database.open_access && access.is_member_of(database.owner))
     {

@@ -45,7 +45,7 @@ pub(super) async fn revoke(
     for role in roles {
         let role = role_id(ctx, role)?;
         let grantor = grantor(ctx, role, granted_by, "revoke")?;
-        // The releases without privileges revoked a membership whoever had granted it.
+        // Releases without privilege checks revoked a membership regardless of its grantor.
         let any_grantor = granted_by.is_none() && ctx.txn.database().open_access;
         for member in from {
             let (catalog, member) = (ctx.txn.catalog(), role_oid(ctx, member)?);

@@ -36,7 +36,7 @@ pub(super) async fn create(
     let (plain, own) = (GrantOptions::default(), [RoleSpec::Named(name.to_owned())]);
     let groups: Vec<String> = options.in_roles.iter().map(|role| name_of(ctx, role)).collect();
     grant(ctx, &groups, &own, plain, None).await?;
-    // As in PostgreSQL 16, who makes a role without being a superuser may grant it and change it.
+    // As in PostgreSQL 16, a non-superuser who creates a role may grant it and alter it.
     if !actor.superuser {
         let creator = ctx.txn.catalog().role_name(actor.id).unwrap_or_default().to_owned();
         let admin = GrantOptions { admin: Some(true), inherit: Some(false), set: Some(false) };
@@ -180,12 +180,12 @@ async fn drop_one(ctx: &mut StatementContext<'_>, actor: &Actor, role: &Role) ->
     ctx.txn.edit(vec![CatalogEdit::DropRole(role.id)]).await
 }
 
-/// Whether somebody may change a role.
+/// Whether `actor` may alter `role`.
 fn manages(ctx: &StatementContext<'_>, actor: &Actor, role: u32) -> bool {
     actor.superuser || (actor.create_role && ctx.txn.catalog().is_admin_of(actor.id, role))
 }
 
-/// Nobody can give what he does not have.
+/// Checks that `actor` has the attributes that it is giving to a role.
 fn may_give(actor: &Actor, options: &RoleOptions, message: &str, verb: &str) -> Result<()> {
     let attributes = [
         (options.superuser, actor.superuser, "SUPERUSER"),
@@ -244,7 +244,7 @@ fn apply(ctx: &mut StatementContext<'_>, role: &mut Role, options: &RoleOptions)
     Ok(())
 }
 
-/// What is kept of a password: a SCRAM verifier, given as such or made.
+/// Returns the SCRAM verifier to store, computing it unless the password already is a verifier.
 fn verifier(
     ctx: &mut StatementContext<'_>,
     password: Option<&Secret<String>>,
@@ -274,7 +274,7 @@ fn timestamp(ctx: &StatementContext<'_>, text: &str) -> Result<i64> {
     }
 }
 
-/// Whether the same things are said, whatever the password.
+/// Whether both specify the same options, ignoring the password.
 fn are_alike(one: &RoleOptions, other: &RoleOptions) -> bool {
     let said = |options: &RoleOptions| {
         let flags = [

@@ -1,4 +1,4 @@
-//! Settings that sessions begin with: ALTER ROLE … SET and ALTER DATABASE … SET.
+//! Session defaults: ALTER ROLE … SET and ALTER DATABASE … SET.
 
 use super::{actor, denied, name_of, put, role_named};
 use crate::privileges::shared_objects::database_named;
@@ -82,7 +82,7 @@ fn apply(
         }
         value = value.map(|value| check_quota(name, &value)).transpose()?;
     } else if let Some(value) = value.as_ref().filter(|_| known != "role") {
-        // Checked as a session of whoever asks would check it. Whether a session may take a role is known only at its login.
+        // Validate the value with the current user's rights. Whether a session may assume a role is known only at login.
         let settings = Settings::new("");
         settings.set_fixed("is_superuser", if is_superuser { "on" } else { "off" });
         settings.set(name, value, SetScope::Session)?;

@@ -1,5 +1,5 @@
-//! Plans that a prepared query keeps from one run to the next. The first run has a plan of its own, made for its parameters'
-//! values; from the second on there is one with slots for them, if a query of its kind can have one.
+//! Caches a prepared query's plan between executions. The first execution uses a custom plan for its parameter values. Later ones
+//! use a generic plan with parameter slots, if the query allows one.
 
 use super::cacheable::{Reuse, StableCall, call_index, without_stable_calls};
 use super::caller::Caller;
@@ -26,14 +26,15 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Statements with more parameters have a plan for each run: lists of constants are searched faster than lists of parameters.
+/// Statements with more parameters are planned for each execution, because lists of constants are searched faster than lists of
+/// parameters.
 const PARAMS_MAX: usize = 64;
 
 /// An array of this size gets a generic plan at its first execution, because DataFusion prints the constants of a custom plan
 /// whenever it names a column.
 const LONG_ARRAY_BYTES: usize = 8 << 10;
 
-/// The plan that a query keeps.
+/// The cached plan of a query.
 #[derive(Debug, Default)]
 pub(crate) struct KeptPlan {
     state: Mutex<State>,
@@ -43,19 +44,19 @@ pub(crate) struct KeptPlan {
 
 #[derive(Debug, Default)]
 enum State {
-    /// It has not run.
+    /// The query has not run yet.
     #[default]
     New,
-    /// It is worth a plan to keep.
+    /// The query has run before, so a generic plan is worth building.
     Wanted,
-    /// A run has the plan, or makes it. Another that begins meanwhile has one of its own.
+    /// An execution is using or building the plan. A concurrent execution gets a custom plan.
     InUse,
     Idle(Box<Kept>),
-    /// No plan can be kept.
+    /// The query cannot have a generic plan.
     Never,
 }
 
-/// A plan and what it was made for.
+/// A generic plan and the conditions under which it is valid.
 #[derive(Debug)]
 struct Kept {
     ready: GenericPlan,
@@ -64,7 +65,7 @@ struct Kept {
     limits: Vec<(usize, ScalarValue)>,
     /// The query's own OFFSET and LIMIT if they vary, and the number of rows among which the plan can find a page.
     page: Option<(Page, usize)>,
-    /// Parameters that the plan takes for one, as they had the same vector.
+    /// Pairs of parameters that the plan treats as one, because they held the same vector.
     equal: Vec<(usize, usize)>,
     /// The rules that planned it.
     rules: RuleSet,
@@ -88,7 +89,7 @@ enum Miss {
 }
 
 impl KeptPlan {
-    /// Runs a query with the plan that is here. `None`: there is none, or none that is right for this run.
+    /// Runs a query with the cached plan. Returns `None` if no cached plan suits this execution.
     pub(crate) fn run_at_hand(
         self: &Arc<Self>,
         caller: Caller<'_, '_>,
@@ -127,7 +128,7 @@ impl KeptPlan {
         Ok(Ok(holding(rows, shared)))
     }
 
-    /// Runs a query: by the plan that is here, by one that is made to be kept, or by one for this run.
+    /// Runs a query with the cached plan, a newly built generic plan, or a custom plan.
     pub(crate) async fn rows(
         self: &Arc<Self>,
         caller: Caller<'_, '_>,
@@ -162,7 +163,7 @@ impl KeptPlan {
         PlanCounts { kept: self.kept.load(Ordering::Relaxed), made: self.made.load(Ordering::Relaxed) }
     }
 
-    /// Makes a plan if there is none that is right, and one may be worth it.
+    /// Builds a generic plan if no suitable one is cached and one may be worthwhile.
     async fn prepare(
         self: &Arc<Self>,
         caller: Caller<'_, '_>,
@@ -186,7 +187,7 @@ impl KeptPlan {
         guard.refused = guard.kept.is_none();
     }
 
-    /// What is here; what is left says that it is gone.
+    /// Takes the current state, leaving `Wanted` after the first execution and `InUse` after later ones. `Never` is permanent.
     fn take(&self) -> State {
         let mut state = self.state.lock();
         let left = match &*state {
@@ -209,11 +210,11 @@ impl KeptPlan {
     }
 }
 
-/// A plan while a run has it.
+/// Holds the plan during an execution and returns it to the cache on drop.
 struct PlanGuard {
     home: Arc<KeptPlan>,
     kept: Option<Box<Kept>>,
-    /// It was found that there can be none.
+    /// Whether planning found that the query cannot have a generic plan.
     refused: bool,
 }
 
@@ -221,7 +222,7 @@ struct PlanGuard {
 fn holding(rows: Rows, holder: impl Send + 'static) -> Rows {
     let Rows::Stream(stream) = rows else { return rows };
     let schema = stream.schema();
-    // The stream first: what it has begun must be over before another run fills the slots.
+    // Drop the stream first: its work must end before another execution fills the slots.
     let both = futures::stream::unfold((stream, holder), |(mut stream, holder)| async move {
         let batch = stream.next().await?;
         Some((batch, (stream, holder)))
@@ -237,14 +238,14 @@ impl Drop for PlanGuard {
                 State::Idle(kept)
             }
             None if self.refused => State::Never,
-            // Cancelled while it was made.
+            // The execution was cancelled while the plan was being built.
             None => State::Wanted,
         };
     }
 }
 
 impl Kept {
-    /// Whether what the plan was made for holds of these values.
+    /// Whether the plan's assumptions hold for these parameter values.
     fn is_for(&self, caller: Caller<'_, '_>, values: &[ScalarValue]) -> bool {
         self.rules == Binder::methods(caller.settings()).rules
             && self.has_limits(values)
@@ -293,7 +294,7 @@ impl SlotType {
     }
 }
 
-/// Makes a plan to keep. What fails here fails again, and is told, when the query is planned for its run.
+/// Builds a generic plan. An error here occurs again, and is reported, when the custom plan is built.
 async fn make(
     caller: Caller<'_, '_>,
     plan: &LogicalPlan,
@@ -348,8 +349,8 @@ fn for_pages(plan: &LogicalPlan, values: &[ScalarValue]) -> Option<(LogicalPlan,
     Some((LogicalPlan::Limit(limit), page, last))
 }
 
-/// Parameters with the same vector as an earlier one, and that one. Drivers send a vector for each place where a query has it, while a rank, a limit and a
-/// bound only belong to one search if they are by one distance.
+/// Pairs each parameter with an earlier one that holds the same vector. Drivers send a vector once per occurrence in the query,
+/// but a ranking, a limit and a distance bound combine into one search only if they use the same distance expression.
 fn equal_vectors(values: &[ScalarValue], types: &[SqlType]) -> Vec<(usize, usize)> {
     let is_vector = |param: &usize| match (&types[*param], &values[*param]) {
         (SqlType::Vector(_) | SqlType::Halfvec(_), _) => true,
@@ -431,7 +432,7 @@ fn with_indexed_constants(
     Ok(changed?.data)
 }
 
-/// The plan with numbers in LIMIT and OFFSET, and in conditions on ranks that do the same.
+/// Substitutes parameter values in LIMIT and OFFSET, and in conditions on ranks that act as limits.
 fn with_limits(
     binder: &Binder,
     plan: LogicalPlan,

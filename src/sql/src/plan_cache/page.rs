@@ -6,7 +6,8 @@ use quiver_analyzer::bind::param_index;
 use quiver_base::{Error, Result, SqlState};
 use std::ops::Range;
 
-/// Rows that a plan for a page has in addition, beside a quarter of those up to it: the next pages find theirs there.
+/// A plan for a page fetches this many extra rows, plus a quarter of the rows up to the page's end, so that it also serves the
+/// next pages.
 const ROWS_AHEAD: usize = 100;
 
 /// Where the numbers of OFFSET and LIMIT come from.
@@ -47,7 +48,7 @@ impl Count {
     }
 }
 
-/// A whole number or NULL.
+/// Reads an integer, or NULL as `Some(None)`.
 fn integer(value: &ScalarValue) -> Option<Option<i64>> {
     match value {
         ScalarValue::Int16(count) => Some(count.map(i64::from)),
@@ -59,12 +60,12 @@ fn integer(value: &ScalarValue) -> Option<Option<i64>> {
 }
 
 impl Page {
-    /// `None` unless both are numbers or parameters.
+    /// Returns `None` unless both OFFSET and LIMIT are constants or parameters.
     pub(crate) fn of(limit: &Limit) -> Option<Page> {
         Some(Page { skip: Count::of(limit.skip.as_deref())?, fetch: Count::of(limit.fetch.as_deref())? })
     }
 
-    /// The numbers of its rows in a run.
+    /// The page's row range for these parameter values.
     pub(crate) fn rows(&self, values: &[ScalarValue]) -> Result<Range<usize>> {
         let skip = self
             .skip
@@ -75,12 +76,12 @@ impl Page {
     }
 }
 
-/// How many rows a plan is made for that serves a page and the next ones.
+/// The number of rows to plan for, so that the plan serves this page and the next ones.
 pub(super) fn rows_for(page: &Range<usize>) -> usize {
     page.end.saturating_add(page.end / 4 + ROWS_AHEAD)
 }
 
-/// Whether a plan for so many rows has a page, and not many more.
+/// Whether a plan for `planned` rows covers the page without fetching many more.
 pub(super) fn serves(planned: usize, page: &Range<usize>) -> bool {
     page.end <= planned && planned <= rows_for(&(0..rows_for(page)))
 }

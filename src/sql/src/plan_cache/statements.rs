@@ -1,5 +1,5 @@
-//! Statements that a session analysed lately, by their text: drivers send the same one again and again without preparing it. Only
-//! what means the same each time is kept, and only as long as it does.
+//! Caches a session's recently analysed statements by text, because drivers often repeat a statement without preparing it. A
+//! statement is cached only if its meaning is the same in every execution, and only while that holds.
 
 use super::Shapes;
 use hashbrown::HashMap;
@@ -7,19 +7,19 @@ use quiver_parser::{Parsed, Statement};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Statements kept.
+/// The maximum number of cached statements.
 const STATEMENTS_MAX: usize = 64;
-/// Longer ones are not kept, in bytes.
+/// The maximum length of a cached statement, in bytes.
 pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// Texts that are kept as they were parsed, and the length of the longest, in bytes.
+/// The maximum number of cached parse results, and the maximum length of their texts in bytes.
 const PARSED_MAX: usize = 16;
 const PARSED_BYTES_MAX: usize = 1024;
 
-/// The statements, with the types that the client declared.
+/// The cached statements, keyed by text and by the parameter types that the client declared.
 #[derive(Debug)]
 pub(crate) struct KnownStatements<T> {
-    /// Short texts that came lately as they were parsed, which depends on nothing else: COPY of one batch after the other, BEGIN, COMMIT.
+    /// The parse results of recent short texts, such as a repeated COPY, BEGIN or COMMIT. They depend only on the text.
     parsed: VecDeque<(String, Vec<Arc<Parsed>>)>,
     entries: HashMap<(String, Vec<u64>), Entry<T>>,
     uses: u64,
@@ -45,7 +45,7 @@ impl<T> Default for KnownStatements<T> {
 }
 
 impl<T: Clone> KnownStatements<T> {
-    /// Texts, and what they were found to be.
+    /// Iterates over the cached texts and their analyses.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
         self.entries.iter().map(|((text, _), entry)| (text.as_str(), &entry.analyzed))
     }
@@ -56,7 +56,7 @@ impl<T: Clone> KnownStatements<T> {
         self.parsed.front().map(|(_, parsed)| parsed.clone())
     }
 
-    /// Not what may name a password.
+    /// Caches the parse result of a short text. Administrative statements are skipped because they may contain a password.
     pub(crate) fn keep_parsed(&mut self, text: &str, parsed: &[Arc<Parsed>]) {
         let is_admin = |parsed: &Arc<Parsed>| matches!(parsed.statement, Statement::Admin(_));
         if text.len() <= PARSED_BYTES_MAX && !parsed.iter().any(is_admin) {

@@ -19,7 +19,7 @@ use quiver_parser::folded;
 /// Why a role may run a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Authority {
-    /// By PostgreSQL's rules.
+    /// PostgreSQL's rules allow it.
     Ordinary,
     /// Only because the database has open access.
     OpenAccess,
@@ -175,7 +175,7 @@ impl<'a> Check<'a> {
         Ok(found)
     }
 
-    /// PostgreSQL speaks of a relation where a statement is about one of its parts.
+    /// Requires ownership for a statement about a part of a relation. The error says "relation", as in PostgreSQL.
     fn own_part_of(&mut self, name: &ObjectName) -> Result<()> {
         self.relations(ddl::ObjectKind::Table, name)?.iter().try_for_each(|Relation { object, .. }| {
             self.own(object).map_err(|_| denied(format!("must be owner of relation {}", object.name)))

@@ -9,7 +9,7 @@ use quiver_parser::ddl::Ddl;
 use quiver_types::oids::told_oid;
 use std::collections::BTreeSet;
 
-/// `names` has the role's privileges by the catalog without the edits, and `after` by the one with them.
+/// Checks a statement's edits. `names` holds the role's privileges before the edits, and `after` those after them.
 pub(super) fn check(
     statement: &Ddl,
     authority: Authority,

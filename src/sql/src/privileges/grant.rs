@@ -49,7 +49,7 @@ fn refuse_invalid(given: Privileges, valid: Privileges, noun: &str) -> Result<()
 }
 
 impl<'a> Request<'a> {
-    /// `also` are privileges that are valid besides those of `kind`.
+    /// Resolves a request. `also` lists privileges that are valid besides those of `kind`.
     pub(super) fn new(
         ctx: &StatementContext<'_>,
         action: &'a GrantAction,

@@ -33,7 +33,7 @@ impl<'a> Names<'a> {
         Names { access, search_path: ctx.settings.search_path() }
     }
 
-    /// Takes a name apart, without a check of its schema.
+    /// Splits a name into schema and object, without checking the schema.
     pub(super) fn split(&self, name: &ObjectName) -> Result<RelationName> {
         let RelationName { schema, name } = relation_name(name, &self.access.database().name)?;
         Ok(RelationName { schema, name: quiver_parser::cut(&name).to_owned() })
@@ -52,7 +52,7 @@ impl<'a> Names<'a> {
         self.schemas(name).into_iter().find(|id| !is_implicit || *id != TEMPORARY_SCHEMA)
     }
 
-    /// Takes apart the name of an existing object.
+    /// Splits the name of an existing object, and requires USAGE on its schema if it has one.
     pub(super) fn usable(&self, name: &ObjectName) -> Result<RelationName> {
         let name = self.split(name)?;
         if let Some(schema) = name.schema.as_ref().and_then(|it| self.access.database().schema_named(it)) {
@@ -61,7 +61,7 @@ impl<'a> Names<'a> {
         Ok(name)
     }
 
-    /// A schema by name; 3F000.
+    /// Looks up a schema by name, or fails with 3F000.
     pub(super) fn schema(&self, name: &str) -> Result<Protected> {
         let database = self.access.database();
         let found = database.schema_named(name).and_then(|it| database.protected(Securable::Schema(it.id)));
@@ -124,7 +124,7 @@ impl<'a> Names<'a> {
         Ok(self.access.database().find_text_search(kind, &self.search_path, schema.as_deref(), &name))
     }
 
-    /// A type under the name that errors give it, which has the schema unless the search path does.
+    /// Names a type as errors do: schema-qualified unless its schema is on the search path.
     pub(super) fn qualified(&self, ty: Protected) -> Protected {
         let schema = ty.schema.and_then(|id| self.access.database().schemas.get(&id));
         match schema.filter(|it| it.id != PG_CATALOG_SCHEMA && !self.search_path.contains(&it.name)) {

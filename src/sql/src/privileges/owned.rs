@@ -175,7 +175,7 @@ impl DropOwned {
         Some(Ddl::Drop(DropObjects { kind, names, if_exists: true, cascade, concurrently: false }))
     }
 
-    /// The error of the whole statement for that of one DROP.
+    /// Converts the error of one DROP to the error of the whole statement.
     pub(crate) fn refusal(&self, error: Error) -> Error {
         if self.are_several { about_all_objects(error) } else { error }
     }

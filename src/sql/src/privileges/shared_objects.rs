@@ -7,7 +7,7 @@ use quiver_catalog::Database;
 use quiver_parser::admin::RoleSpec;
 use std::sync::Arc;
 
-/// 42704.
+/// The error for a role that does not exist (42704).
 pub(crate) fn no_role(name: &str) -> Error {
     Error::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
 }
@@ -21,7 +21,7 @@ pub(crate) fn name_of(ctx: &StatementContext<'_>, spec: &RoleSpec) -> String {
     }
 }
 
-/// The oid of a role, be it one of PostgreSQL's predefined ones.
+/// The OID of a role, which may be one of PostgreSQL's predefined roles.
 pub(crate) fn role_id(ctx: &StatementContext<'_>, name: &str) -> Result<u32> {
     ctx.txn.catalog().role_id(name).ok_or_else(|| no_role(name))
 }
@@ -44,7 +44,7 @@ pub(crate) fn new_owner(ctx: &StatementContext<'_>, spec: &RoleSpec) -> Result<u
     require_set_role(ctx, owner).map(|()| owner)
 }
 
-/// 42501 unless the current role may act as `role`.
+/// Fails with 42501 unless the current role may act as `role`.
 pub(crate) fn require_set_role(ctx: &StatementContext<'_>, role: u32) -> Result<()> {
     let access = access(ctx);
     if access.can_set_role(role) {
@@ -56,7 +56,7 @@ pub(crate) fn require_set_role(ctx: &StatementContext<'_>, role: u32) -> Result<
     )))
 }
 
-/// 42501 unless the acting role may give a database to `owner`.
+/// Fails with 42501 unless the current role may give a database to `owner`.
 pub(crate) fn require_may_give_database(ctx: &StatementContext<'_>, owner: u32) -> Result<()> {
     require_set_role(ctx, owner)?;
     let catalog = ctx.txn.catalog();
@@ -67,7 +67,7 @@ pub(crate) fn require_may_give_database(ctx: &StatementContext<'_>, owner: u32) 
     }
 }
 
-/// The names of the two template databases, which are shown and cannot be connected to.
+/// Whether this is one of the two template databases, which are listed but accept no connections.
 pub(crate) fn is_template(name: &str) -> bool {
     matches!(name, "template0" | "template1")
 }
@@ -77,7 +77,7 @@ pub(crate) fn find_database(ctx: &StatementContext<'_>, name: &str) -> Option<Ar
     ctx.txn.catalog().databases.values().find(|database| database.name == name).cloned()
 }
 
-/// A database by name; 3D000.
+/// Looks up a database by name, or fails with 3D000.
 pub(crate) fn database_named(ctx: &StatementContext<'_>, name: &str) -> Result<Arc<Database>> {
     if is_template(name) {
         return Err(Error::unsupported(format!("changing database \"{name}\"")));

@@ -1,25 +1,25 @@
-//! Follows a server's messages as their bytes pass by, in pieces of any length.
+//! Tracks message boundaries in a server's relayed output, which arrives in chunks of any length.
 
-/// Longer ones are not looked into.
+/// Longer ParameterStatus messages are not inspected.
 const STATUS_BYTES_MAX: usize = 1_024;
 /// A message's type and length.
 const HEAD_BYTES: usize = 5;
 
-/// Where in the stream of messages a relay stands.
+/// A relay's position in the message stream.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
-    /// What has come of a message's head.
+    /// The bytes received so far of the current message's header.
     head: Vec<u8>,
     /// Bytes of the message that are still to come.
     left: usize,
     /// The type of the last message.
     last: u8,
-    /// What has come of a ParameterStatus.
+    /// The bytes received so far of a ParameterStatus message.
     status: Vec<u8>,
 }
 
 impl Answers {
-    /// Goes on with these bytes; `on_status` gets the body of each ParameterStatus.
+    /// Consumes more bytes, and calls `on_status` with the body of each ParameterStatus.
     pub(super) fn follow(&mut self, mut bytes: &[u8], mut on_status: impl FnMut(&[u8])) {
         while !bytes.is_empty() {
             if self.left == 0 {
@@ -45,7 +45,7 @@ impl Answers {
         }
     }
 
-    /// Whether the last thing that was said is ReadyForQuery.
+    /// Whether the stream so far ends with a complete ReadyForQuery.
     pub(super) fn end_ready(&self) -> bool {
         self.last == b'Z' && self.left == 0 && self.head.is_empty()
     }

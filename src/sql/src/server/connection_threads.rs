@@ -1,5 +1,5 @@
-//! Threads that connections live on. A connection stays on its thread, so that a message wakes one thread, and the system's scheduler
-//! shares processors out among sessions. What statements start beside themselves runs on the server's runtime. Knows no protocol.
+//! The threads that run connections. A connection stays on its thread, so that a message wakes only one thread and the OS
+//! scheduler shares the CPUs among sessions. Tasks that statements spawn run on the server's runtime.
 
 use parking_lot::Mutex;
 use quiver_base::{Error, Result};
@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// Until there are so many for each processor, every connection has a thread to itself.
+/// Every connection gets its own thread until there are this many threads per CPU.
 const THREADS_PER_PROCESSOR: usize = 32;
-/// While all of them compute there may be so many times as many: a request to cancel must get through.
+/// The factor by which the limit grows while all threads are busy, so that a cancel request still gets through.
 const SPARE_THREADS: usize = 2;
 
-/// The threads of a server, made as they are needed.
+/// A server's connection threads, created on demand.
 #[derive(Debug)]
 pub(crate) struct ConnectionThreads {
     threads: Mutex<Vec<ConnectionThread>>,
@@ -25,7 +25,7 @@ pub(crate) struct ConnectionThreads {
 /// A runtime with one thread.
 #[derive(Debug)]
 struct ConnectionThread {
-    /// `None` while it is dropped.
+    /// `None` only during drop.
     runtime: Option<Runtime>,
     state: Arc<ThreadState>,
 }
@@ -33,11 +33,11 @@ struct ConnectionThread {
 #[derive(Debug, Default)]
 struct ThreadState {
     connections: AtomicUsize,
-    /// A session computes.
+    /// Whether a session is computing on the thread.
     busy: AtomicBool,
 }
 
-/// A place on a thread, given back when it is dropped.
+/// A connection's slot on a thread, released on drop.
 #[derive(Debug)]
 pub(crate) struct ThreadSlot {
     /// Where to start a connection's task.
@@ -47,14 +47,14 @@ pub(crate) struct ThreadSlot {
 }
 
 impl ConnectionThreads {
-    /// None yet. To be called on the server's runtime.
+    /// Creates an empty pool. Must be called on the server's runtime.
     pub(crate) fn new() -> ConnectionThreads {
         let processors = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
         let threads_max = processors * THREADS_PER_PROCESSOR;
         ConnectionThreads { threads: Mutex::default(), threads_max, server: Handle::current() }
     }
 
-    /// A place on the thread that has the fewest connections, of those where nobody computes now.
+    /// Takes a slot on the thread with the fewest connections, preferring threads that are not busy.
     pub(crate) fn place(&self) -> Result<ThreadSlot> {
         let mut threads = self.threads.lock();
         let is_room = match threads.iter().all(|thread| thread.is_busy()) {
@@ -102,7 +102,7 @@ impl ConnectionThread {
 impl Drop for ConnectionThread {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // Waiting for it is not allowed where servers are dropped.
+            // Servers are dropped in async contexts, where blocking on the shutdown is not allowed.
             runtime.shutdown_background();
         }
     }
@@ -121,7 +121,7 @@ impl Drop for ThreadSlot {
     }
 }
 
-/// A thread is busy as long as this lives, also if the session panics.
+/// Marks a thread as busy until dropped, which also happens if the session panics.
 struct Computing<'a>(&'a ThreadState);
 
 impl Computing<'_> {

@@ -1,4 +1,4 @@
-//! The listener: accepts connections, starts a task for each on its thread, stops them when the server stops.
+//! The listener: accepts connections, starts a task for each on its thread, and stops them at shutdown.
 
 use super::connection_threads::ConnectionThreads;
 use super::gateway::Gateway;
@@ -35,25 +35,25 @@ const FAREWELL: Duration = Duration::from_secs(5);
 /// Connections from the gateway that may wait to be accepted.
 const GATEWAY_BACKLOG: usize = 64;
 
-/// What the listener needs to know.
+/// The configuration of the SQL server.
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
     /// Where to listen.
     pub listen: SocketAddr,
-    /// The password of superusers that have none of their own. Without rules it is needed to listen on anything but loopback, and
-    /// clients on loopback need no password.
+    /// The password of superusers that have none of their own. Without `hba` rules, it is required for listening on a
+    /// non-loopback address, and loopback clients need no password.
     pub password: Option<Secret<String>>,
-    /// What encrypts connections, for clients that ask for it.
+    /// The TLS certificate and key, for clients that request encryption.
     pub tls: Option<TlsFiles>,
-    /// Who may connect from where, and how they prove who they are.
+    /// The host-based authentication rules.
     pub hba: Option<HbaSource>,
-    /// Settings that every session begins with, as PGOPTIONS has them.
+    /// The initial settings of every session, in the syntax of PGOPTIONS.
     pub session_options: String,
     /// The endpoints and directories that models may use.
     pub models_from: Allowed,
     /// More sessions than this are refused with 53300.
     pub max_connections: usize,
-    /// Longer messages end the connection with 08P01, in bytes.
+    /// The maximum message size in bytes. A longer message ends the connection with 08P01.
     pub message_bytes_max: usize,
     /// How long a client may take to log in.
     pub startup_timeout: Duration,
@@ -62,7 +62,7 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// The usual limits.
+    /// Creates a configuration with the default limits.
     pub fn new(listen: SocketAddr) -> ServerConfig {
         ServerConfig {
             listen,
@@ -90,7 +90,7 @@ pub struct SqlServer {
     from_gateway: mpsc::Receiver<(std::os::unix::net::UnixStream, Client)>,
 }
 
-/// What every connection's task has.
+/// The state shared by all connection tasks.
 #[derive(Debug)]
 pub(crate) struct Server {
     pub config: ServerConfig,
@@ -98,7 +98,8 @@ pub(crate) struct Server {
     pub bootstrap_verifier: Option<Verifier>,
     pub tls: Option<Renewed<Tls>>,
     pub session_options: RwLock<SessionOptions>,
-    /// Sockets, logged in or not: some more than sessions, so that cancel requests and refusals get through.
+    /// Limits open sockets, logged in or not. It allows more than the session limit, so that cancel requests and refusals get
+    /// through.
     sockets: Arc<Semaphore>,
 }
 
@@ -175,18 +176,19 @@ impl SqlServer {
         self.gateway.clone()
     }
 
-    /// Where it listens: the port the system chose, if 0 was asked for.
+    /// The listening address, with the port that the system chose if port 0 was requested.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// Changes what can change while it serves.
+    /// Returns a handle for reloading the configuration while the server runs.
     pub fn reload(&self) -> Reload {
         Reload(self.server.clone())
     }
 
-    /// Serves until `shutdown` is set. Then accepts nobody, ends idle sessions with 57P01, lets running statements end, and cancels them
-    /// after the grace time or when `hurry` is set. Returns when all connections are closed, or a moment after that.
+    /// Serves until `shutdown` is set. It then stops accepting connections, ends idle sessions with 57P01, and lets running
+    /// statements finish until the grace period ends or `hurry` is set. Returns when all connections are closed, or shortly after
+    /// cancelling them.
     pub async fn serve(mut self, shutdown: CancellationToken, hurry: CancellationToken) {
         let mut tasks = JoinSet::new();
         let cluster = self.server.shared.cluster.clone();
@@ -279,13 +281,14 @@ impl SqlServer {
     }
 }
 
-/// A client that has just come, on its way to a thread. A plain socket belongs to the runtime that reads it, so it is moved without one.
+/// A new client that is being handed to a thread. A plain socket is tied to the runtime that reads it, so it moves as a std
+/// socket.
 enum Arrival {
     Direct(std::net::TcpStream, SocketAddr),
-    /// By way of another node, within this machine.
+    /// Relayed by another node on this machine.
     Passed(std::net::TcpStream, Client),
     PassedEncrypted(Stream, Client),
-    /// By way of the gateway.
+    /// Opened through the gateway.
     Local(std::os::unix::net::UnixStream, Client),
 }
 
@@ -302,12 +305,12 @@ impl Arrival {
         })
     }
 
-    /// On the thread where it is served.
+    /// Creates the connection. Must be called on the thread that serves it.
     fn connect(self, server: &Server) -> Result<Connection> {
         let (bytes_max, memory) = (server.config.message_bytes_max, server.shared.cluster.memory());
         Ok(match self {
             Arrival::Direct(stream, peer) => {
-                // Answers are small and waited for.
+                // Responses are small and clients wait for them, so disable Nagle's algorithm.
                 let _ = stream.set_nodelay(true);
                 Connection::new(TcpStream::from_std(stream).map_err(not_moved)?, peer, bytes_max, memory)
             }
@@ -327,7 +330,7 @@ fn not_moved(cause: std::io::Error) -> Error {
     Error::io("could not pass the connection to its thread", cause)
 }
 
-/// Ends all sessions whenever this node ceases to lead its cluster: their locks and snapshots count there no more.
+/// Ends all sessions whenever this node loses leadership, because their locks and snapshots are no longer valid.
 async fn end_sessions_with_the_lead(shared: Arc<Shared>) {
     loop {
         shared.cluster.leadership().wait_until_serving_is(false).await;
@@ -342,7 +345,7 @@ async fn all(tasks: &mut JoinSet<()>) {
     while tasks.join_next().await.is_some() {}
 }
 
-/// The life of one connection.
+/// Runs one connection from startup to close.
 async fn connection(server: &Server, mut conn: Connection) {
     let peer = conn.peer;
     let started = tokio::select! {

@@ -1,4 +1,4 @@
-//! Who may connect: the rules, the role, its password, the database.
+//! Authenticates clients: checks the access rules, the role, its password and the database.
 
 use super::listener::Server;
 use super::startup::Startup;
@@ -13,7 +13,8 @@ use quiver_wire::scram::{Binding, Exchange, Verifier};
 use quiver_wire::{backend, scram};
 use std::sync::Arc;
 
-/// Lets a client in, or not. Gives its role; `None` for a name that is no role, which loopback lets in while there are no rules.
+/// Authenticates a client and returns its role. `None` stands for a user name without a role, which is allowed on loopback while
+/// there are no rules.
 pub(crate) async fn admit(server: &Server, conn: &mut Connection, startup: &Startup) -> Result<Option<Role>> {
     let catalog = server.shared.cluster.catalog();
     let role = catalog.role(&startup.user).cloned();
@@ -57,7 +58,7 @@ pub(crate) fn unknown_name_warning(catalog: &Catalog, user: &str) -> Option<Noti
     })
 }
 
-/// A database that may be connected to.
+/// Looks up a database and checks that it accepts connections.
 pub(crate) fn database_of(cluster: &Cluster, name: &str) -> Result<Arc<Database>> {
     let database = cluster.database(name)?;
     if !database.allow_connections {
@@ -86,7 +87,7 @@ fn no_login(message: &str) -> Error {
     Error::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
 }
 
-/// SCRAM-SHA-256 with the role's verifier; a superuser without one has the server's password.
+/// Runs SCRAM-SHA-256 with the role's verifier. A superuser without one uses the server's password.
 async fn authenticate(server: &Server, conn: &mut Connection, user: &str, role: Option<&Role>) -> Result<()> {
     let own = role.and_then(|role| Verifier::parse(role.password.as_ref()?.expose()));
     let bootstrap = || role.filter(|role| role.superuser).and(server.bootstrap_verifier.clone());

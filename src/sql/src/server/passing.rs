@@ -1,5 +1,5 @@
-//! Clients of a cluster connect to any node, and one node serves all sessions. The node that a client has reached ends its encryption, then
-//! passes bytes on as they come. What only it can know goes ahead: the client's address, and what SCRAM binds a login to.
+//! Relays a client's connection to the node that serves its session. The node that the client reached terminates TLS and then
+//! copies bytes as they arrive. It first sends the facts that only it has: the client's address and the SCRAM channel binding.
 
 use super::answers::Answers;
 use super::listener::Server;
@@ -18,11 +18,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-/// A node that leads no more tells its clients so itself; one that has vanished is not waited for.
+/// How long a former leader has to tell its clients that it stopped serving. A vanished leader is not awaited longer.
 const FAREWELL: Duration = Duration::from_secs(1);
-/// What is copied at once.
+/// The size of the copy buffer.
 const PIECE_BYTES: usize = 64 << 10;
-/// Between looks whether a session has become idle.
+/// The interval between checks for an idle session.
 const IDLE_POLL: Duration = Duration::from_millis(20);
 
 /// A client whose session another node serves.
@@ -41,7 +41,8 @@ pub(crate) async fn pass_on(server: &Server, conn: &Connection, first: &Bytes) -
 }
 
 impl Passed {
-    /// Carries bytes both ways until one side ends, the other node serves no more, or this one stops: then as soon as the session is idle.
+    /// Relays bytes both ways until either side closes or the other node stops serving. If this node shuts down, the relay ends
+    /// once the session is idle.
     pub(crate) async fn relay(mut self, server: &Server, conn: &mut Connection) {
         let length = (self.first.len() as u32 + 4).to_be_bytes();
         let ahead = [&length[..], &self.first, &conn.input.take_unread()].concat();
@@ -76,7 +77,7 @@ impl Passed {
             }
             is_idle = over => is_idle,
         };
-        // Between two messages a client can be told why.
+        // An idle client is between messages, so it can be sent the reason.
         if ended_idle {
             backend::error(&mut conn.output.buffer, &crate::session::shut_down(), true);
             let _ = conn.output.flush().await;
@@ -84,8 +85,8 @@ impl Passed {
     }
 }
 
-/// The client's side of a relay, which follows the answers: whether the server waits for the next command, and what the session says of the
-/// client's socket.
+/// The client's side of a relay. It inspects the responses to learn whether the server is idle and which settings the session
+/// reports for the client's socket.
 struct Watched<S> {
     client: S,
     is_idle: Arc<AtomicBool>,

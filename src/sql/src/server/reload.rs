@@ -1,4 +1,4 @@
-//! What can change while the server serves: rules, certificates, the settings that sessions begin with.
+//! Reloads access rules, certificates and initial session settings while the server runs.
 
 use super::listener::{Server, ServerConfig};
 use super::startup::read_options;
@@ -8,12 +8,12 @@ use quiver_settings::Settings;
 use quiver_wire::hba::{Hba, HbaSource};
 use std::sync::Arc;
 
-/// Changes what can change.
+/// A handle for reloading the server's configuration.
 #[derive(Clone, Debug)]
 pub struct Reload(pub(super) Arc<Server>);
 
 impl Reload {
-    /// Has these rules and settings count for whoever connects from now on; an error changes nothing.
+    /// Applies these rules and settings to new connections. On error, nothing changes.
     pub fn apply(&self, hba: Option<&HbaSource>, session_options: &str) -> Result<()> {
         let Reload(server) = self;
         refuse_open(&server.config, hba)?;
@@ -30,7 +30,7 @@ impl Reload {
 pub(crate) struct SessionOptions(pub(super) Vec<(String, String)>);
 
 impl SessionOptions {
-    /// Reads and checks them.
+    /// Parses and validates the options.
     pub(super) fn parse(text: &str) -> Result<SessionOptions> {
         let options = SessionOptions(read_options(text)?);
         options.apply(&Settings::new(""))?;
@@ -42,7 +42,7 @@ impl SessionOptions {
     }
 }
 
-/// Nobody may reach a server without a password from another machine.
+/// Refuses a configuration that would let other machines connect without a password or access rules.
 pub(super) fn refuse_open(config: &ServerConfig, hba: Option<&HbaSource>) -> Result<()> {
     if config.listen.ip().to_canonical().is_loopback() || config.password.is_some() || hba.is_some() {
         return Ok(());
@@ -54,7 +54,7 @@ pub(super) fn refuse_open(config: &ServerConfig, hba: Option<&HbaSource>) -> Res
     ))
 }
 
-/// Has the log say in time what is wrong with new certificates.
+/// Checks the certificate files periodically, so that problems with new ones are logged promptly.
 pub(super) async fn watch_certificates(server: Arc<Server>) {
     while let Some(tls) = &server.tls {
         tokio::time::sleep(WATCH).await;

@@ -1,4 +1,5 @@
-//! Connecting: encryption requests, cancel requests, the startup packet, the first messages. Who may in is decided in `login`.
+//! Connection startup: encryption requests, cancel requests, the startup packet and the first messages. `login` does the
+//! authentication.
 
 use super::listener::Server;
 use super::login::{admit, database_of, unknown_name_warning};
@@ -21,40 +22,40 @@ const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
 const VERSION_3: u32 = 3;
 
-/// The newest minor version of the protocol's version 3 that is spoken.
+/// The newest supported minor version of protocol 3.
 const MINOR_MAX: u16 = 2;
-/// From this minor version on, what a cancel request must know may be longer than four bytes.
+/// The first minor version in which a cancel key may be longer than four bytes.
 const LONG_SECRETS: u16 = 2;
 
-/// What a client asks for.
+/// The contents of a startup packet.
 #[derive(Debug, Default)]
 pub(crate) struct Startup {
     minor: u16,
     pub(crate) user: String,
     pub(crate) database: String,
-    /// Settings, in the order they came; `options` taken apart.
+    /// The settings in the order received, with `options` expanded.
     settings: Vec<(String, String)>,
-    /// `_pq_.` options: extensions of the protocol, none of which is known.
+    /// Protocol extensions (`_pq_.` options), none of which is supported.
     extensions: Vec<String>,
 }
 
-/// What a client wants with its first packet.
+/// The request in a client's first packet.
 enum First {
     Session(Startup),
     Cancel { pid: i32, secret: Bytes },
 }
 
-/// How a connection has begun.
+/// The result of connection startup.
 pub(crate) enum Started {
-    /// To be served here.
+    /// This node serves the session.
     Here(Box<Session>),
-    /// To be passed on.
+    /// The connection is relayed to another node.
     Elsewhere(Box<Passed>),
     /// It was a cancel request, or the client left.
     Over,
 }
 
-/// Brings a connection to where it can be served. An error has not been told to the client yet, and is fatal.
+/// Performs connection startup. An error is fatal, and has not been sent to the client yet.
 pub(crate) async fn start(server: &Server, conn: &mut Connection) -> Result<Started> {
     if let Some(login) = conn.login.take() {
         return forwarded(server, conn, login).map(|session| Started::Here(Box::new(session)));
@@ -95,14 +96,14 @@ fn report_failed_login(server: &Server, conn: &Connection, startup: &Startup, er
         return;
     }
     server.shared.metrics.count_failed_login();
-    // Anybody can choose these texts, so they are cut short, and go into fields that the log escapes.
+    // An unauthenticated client chooses these texts, so they are truncated and put into fields that the log escapes.
     let [user, database, reason] = [startup.user.as_str(), startup.database.as_str(), error.message()]
         .map(|text| &text[..text.floor_char_boundary(256)]);
     let (client, state) = (conn.peer, error.state());
     tracing::warn!(target: "quiver::login", user, database, %client, state = state.code(), reason, "a login failed");
 }
 
-/// Authenticates a client and creates its session. `follows` says that this node serves it as a follower.
+/// Authenticates a client and creates its session. `follows` is true if this node serves it as a follower.
 async fn log_in(
     server: &Server,
     conn: &mut Connection,
@@ -133,14 +134,15 @@ async fn log_in(
     };
     let registered = server.shared.backends.add(identity, None, &server.shared.cluster)?;
     let asks_nobody = settings.with("quiver.consistency", asks_nobody);
-    // Whoever ends the sessions of a node that leads no more looks for them first: one of the two sees the other.
+    // The session is registered before this check, so either it sees the loss of leadership or the task that ends all sessions
+    // sees it.
     if !follows && !server.shared.cluster.leadership().is_serving() {
         return Err(Error::new(
             SqlState::CANNOT_CONNECT_NOW,
             "this node is no longer the leader of the cluster",
         ));
     }
-    // Whoever drops a database looks for sessions first and then drops it: one of the two sees the other.
+    // DROP DATABASE checks for sessions before it drops, so either it sees this session or this check sees the drop.
     still_there(&server.shared.cluster.catalog(), &catalog, &database)?;
     let follower = match follows {
         true => Some(
@@ -158,12 +160,12 @@ async fn log_in(
     Ok(Box::new(Session::new(server.shared.clone(), registered, settings, follower)))
 }
 
-/// Whether the level of consistency goes on without a leader.
+/// Whether this consistency level works without a leader.
 fn asks_nobody(level: &str) -> bool {
     ["bounded", "eventual"].contains(&level)
 }
 
-/// Whether a client that has reached a node which follows is served here, as far as it reads.
+/// Whether this node, as a follower, serves the client's reads itself.
 async fn serves_here(server: &Server, first: &First) -> bool {
     let cluster = &server.shared.cluster;
     if cluster.leadership().is_serving() {
@@ -224,14 +226,14 @@ fn still_there(now: &Catalog, before: &Catalog, database: &Database) -> Result<(
     Err(Error::new(SqlState::INVALID_CATALOG_NAME, message))
 }
 
-/// What a cancel request must know.
+/// Generates the secret key that a cancel request must present.
 fn secret(minor: u16) -> Secret<Vec<u8>> {
     let mut secret = vec![0; if minor >= LONG_SECRETS { 32 } else { 4 }];
     rand::rng().fill(&mut secret[..]);
     Secret::new(secret)
 }
 
-/// Answers encryption requests and reads the packet after them; also gives it as it came.
+/// Answers encryption requests and reads the next packet. Returns it both parsed and raw.
 async fn negotiate(server: &Server, conn: &mut Connection) -> Result<Option<(First, Bytes)>> {
     if conn.input.begins_with_handshake().await? {
         let Some(tls) = &server.tls else { return Ok(None) };
@@ -306,7 +308,7 @@ fn read_startup(mut body: Body, minor: u16) -> Result<Startup> {
     Ok(startup)
 }
 
-/// `-c name=value --name=value`, with backslashes before blanks that belong to a value.
+/// Parses `-c name=value --name=value`. A backslash escapes a space within a value.
 pub(super) fn read_options(options: &str) -> Result<Vec<(String, String)>> {
     let mut words = Vec::new();
     let mut word = String::new();
@@ -338,7 +340,7 @@ pub(super) fn read_options(options: &str) -> Result<Vec<(String, String)>> {
     Ok(settings)
 }
 
-/// What the session begins with: the database's settings, the role's, the role's in this database, the client's.
+/// Builds a session's initial settings from, in order, the database's, the role's, the role's in this database, and the client's.
 fn settings_of(
     server: &Server,
     startup: &Startup,

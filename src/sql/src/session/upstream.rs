@@ -1,6 +1,7 @@
 //! The connection of a follower's session to its counterpart on the leader: relays messages both ways until the session comes back.
 //!
-//! Messages that have arrived together leave in one write, as each write costs a system call here and a wake-up there.
+//! Messages that arrive together are sent in one write, because each write costs a system call here and a wake-up on the other
+//! node.
 
 use super::Shared;
 use super::bypass::{Note, Withholder};
@@ -25,26 +26,26 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 /// A message's type and length.
 pub(super) const HEAD_BYTES: usize = 5;
 const PIECE_BYTES: usize = 64 << 10;
-/// A leader that serves no more tells its sessions so; one that has vanished is not waited for.
+/// How long a former leader has to tell its sessions that it stopped serving. A vanished leader is not awaited longer.
 const FAREWELL: Duration = Duration::from_secs(1);
-/// Between looks whether a session has become idle.
+/// The interval between checks for an idle session.
 const IDLE_POLL: Duration = Duration::from_millis(20);
 const CANCEL_REQUEST: u32 = 80_877_102;
 
-/// The session's place on the leader.
+/// The connection to the corresponding session on the leader.
 #[derive(Debug)]
 pub(super) struct Upstream {
     node: NodeId,
     read: ReadHalf<Stream>,
     write: WriteHalf<Stream>,
     buffer: BytesMut,
-    /// Messages of the client that went there.
+    /// The number of client messages sent to the leader.
     sent: u64,
     /// Set if this node may withhold vectors from that leader.
     keeper: Option<ParcelKeeper>,
 }
 
-/// What a relay needs of its session.
+/// The parts of a session that a relay needs.
 pub(super) struct Relayed<'a> {
     pub(super) shared: &'a Shared,
     pub(super) info: &'a SessionInfo,
@@ -53,14 +54,14 @@ pub(super) struct Relayed<'a> {
 }
 
 impl Upstream {
-    /// `None` if this node leads.
+    /// Opens a session on the leader. Returns `None` if this node is the leader.
     pub(super) async fn connect(cluster: &Cluster, client: &Client) -> Result<Option<Upstream>> {
         let Served::There(node, stream) = cluster.router().route_session(&client.encode()).await? else {
             return Ok(None);
         };
         let (read, write) = tokio::io::split(stream);
         let mut upstream = Upstream { node, read, write, buffer: BytesMut::new(), sent: 0, keeper: None };
-        // It answers that it is ready, or why not.
+        // The leader responds with ReadyForQuery or an error.
         loop {
             let Some(ty) = upstream.message_type().await? else { return Err(lost()) };
             let whole = upstream.whole_message().await?;
@@ -85,10 +86,10 @@ impl Upstream {
         send(&mut self.write, &message).await
     }
 
-    /// Whether that session still waits for this one.
+    /// Whether the session on the leader is still open.
     pub(super) async fn is_open(&mut self, cluster: &Cluster) -> bool {
         let arrived = futures::poll!(std::pin::pin!(self.read.read_buf(&mut self.buffer)));
-        // Nothing is said there without a question but a farewell.
+        // The leader sends nothing unprompted, except to end the session.
         arrived.is_pending() && cluster.leadership().is_led_by(self.node)
     }
 
@@ -118,14 +119,14 @@ impl Upstream {
         let (socket, input, output) = (conn.socket, &mut conn.input, &mut conn.output);
         let counted = AtomicU64::new(*sent + messages);
         let is_idle = AtomicBool::new(false);
-        // An error without a ReadyForQuery after it: the last one of a session that has ended there.
+        // Set for an error that no ReadyForQuery follows, which means that the leader's session has ended.
         let is_told = AtomicBool::new(false);
         let offered = Mutex::new(None);
         let up = async {
             let mut withholder = keeper.as_ref().map(|keeper| Withholder::new(keeper, &offered));
             let mut next = Some(first);
             while let Some(message) = next {
-                // First: the other direction must not take the session for one that waits.
+                // Update these before sending, so that the other direction does not consider the session idle.
                 counted.fetch_add(1, Ordering::SeqCst);
                 is_idle.store(false, Ordering::SeqCst);
                 if let Some(withholder) = &mut withholder
@@ -176,7 +177,7 @@ impl Upstream {
                     let before = limits;
                     if ty == CARRIED {
                         let mut carried = Carried::decode(body)?;
-                        // The leader tells each change once, also if the session then stays there for more messages.
+                        // The leader reports each change once, even if the session then stays there for more messages.
                         statements.take_over(std::mem::take(&mut carried.prepared));
                         settings = carried.settings.take().or(settings);
                         back = Some(carried);
@@ -195,7 +196,7 @@ impl Upstream {
                 if ty == b'Z' {
                     answers.flush().await?;
                     is_idle.store(true, Ordering::SeqCst);
-                    // What the client has sent meanwhile is answered there, too.
+                    // The session returns only after the leader has handled every message that the client sent meanwhile.
                     if let Some(back) = back.take().filter(|it| it.handled == counted.load(Ordering::SeqCst))
                     {
                         return Ok(Carried { settings, ..back });
@@ -245,17 +246,17 @@ impl Upstream {
     }
 }
 
-/// The leader's answers on their way to the client.
+/// Relays the leader's responses to the client.
 struct Answers<'a> {
     read: &'a mut ReadHalf<Stream>,
     buffer: &'a mut BytesMut,
     output: &'a mut Output,
-    /// Leaves before the leader is waited for.
+    /// Output that is flushed before waiting for the leader.
     unsent: Vec<u8>,
 }
 
 impl Answers<'_> {
-    /// Waits until so many bytes are in the buffer.
+    /// Waits until the buffer holds `bytes` bytes.
     async fn fill(&mut self, bytes: usize) -> Result<()> {
         if self.buffer.len() >= bytes {
             return Ok(());
@@ -264,7 +265,7 @@ impl Answers<'_> {
         if fill(self.read, self.buffer, bytes).await? { Ok(()) } else { Err(lost()) }
     }
 
-    /// Passes so many bytes on as they come, however many they are.
+    /// Relays `bytes` bytes as they arrive, without buffering them all.
     async fn pass(&mut self, mut bytes: usize) -> Result<()> {
         while bytes > 0 {
             self.fill(1).await?;
@@ -308,7 +309,7 @@ async fn send(write: &mut WriteHalf<Stream>, bytes: &[u8]) -> Result<()> {
     write.flush().await.map_err(|_| lost())
 }
 
-/// Asks the leader to cancel what it runs for a client.
+/// Asks the leader to cancel the client's running statement.
 async fn cancel(cluster: &Cluster, client: &Client) {
     let Some(login) = &client.login else { return };
     let asker = Client { login: None, ..client.clone() };
@@ -320,18 +321,18 @@ async fn cancel(cluster: &Cluster, client: &Client) {
     request.extend_from_slice(&CANCEL_REQUEST.to_be_bytes());
     request.extend_from_slice(&login.pid.to_be_bytes());
     request.extend_from_slice(login.secret.expose());
-    // As with any cancel request, nobody hears whether it came in time.
+    // As with any cancel request, there is no response that says whether it took effect.
     let _ = stream.write_all(&request).await;
     let _ = stream.flush().await;
     let _ = stream.read_u8().await;
 }
 
-/// The length of the message that begins here, its head included.
+/// The length of the message at the start of `buffer`, including its header.
 fn message_bytes(buffer: &[u8]) -> usize {
     1 + buffer[1..HEAD_BYTES].iter().fold(0, |length, byte| length << 8 | usize::from(*byte))
 }
 
-/// Reads until so many bytes are there; false at the end of the connection.
+/// Reads until `buffer` holds `bytes` bytes. Returns false if the connection closes first.
 async fn fill(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut, bytes: usize) -> Result<bool> {
     while buffer.len() < bytes {
         if buffer.capacity() - buffer.len() < PIECE_BYTES / 2 {
@@ -344,7 +345,7 @@ async fn fill(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut, bytes:
     Ok(true)
 }
 
-/// 57P01: what ran on the leader has ended with it.
+/// The error for a lost connection to the leader (57P01), which ends the work that ran there.
 fn lost() -> Error {
     Error::new(
         SqlState::ADMIN_SHUTDOWN,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// A bound statement.
 #[derive(Debug)]
 pub(crate) enum Bound {
-    /// SELECT and its kin.
+    /// SELECT or another query.
     Query(KeptQuery),
     /// INSERT.
     Insert(BoundInsert),
@@ -20,7 +20,7 @@ pub(crate) enum Bound {
     Change(BoundChange),
     /// MERGE.
     Merge(BoundMerge),
-    /// One of these, with others in its WITH that write.
+    /// A statement with data-modifying statements in its WITH clause.
     With(BoundWith),
     /// CALL.
     Call(BoundCall),

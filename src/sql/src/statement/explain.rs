@@ -34,7 +34,7 @@ pub(crate) struct ExplainOptions {
     pub(super) analyze: bool,
     verbose: bool,
     json: bool,
-    /// COSTS OFF: without the rows that are expected.
+    /// COSTS OFF, which hides the row estimates.
     hides_estimates: bool,
     /// The statement reads rows that the role must not see, so neither estimates nor counts may be shown.
     hides_counts: bool,
@@ -46,14 +46,14 @@ impl ExplainOptions {
         ExplainOptions { hides_counts, hides_estimates: self.hides_estimates || hides_counts, ..self }
     }
 
-    /// One column.
+    /// The result schema, which has one column.
     pub(crate) fn schema(self) -> SchemaRef {
         let ty = if self.json { SqlType::Json } else { SqlType::Text };
         Arc::new(Schema::new(vec![ty.field("QUERY PLAN", true)]))
     }
 }
 
-/// The options and the statement inside.
+/// Splits EXPLAIN into its options and the explained statement.
 pub(crate) fn options(statement: &ast::Statement) -> Result<(ExplainOptions, &ast::Statement)> {
     let ast::Statement::Explain { analyze, verbose, statement, options, .. } = statement else {
         return Err(Error::internal("no EXPLAIN"));
@@ -176,7 +176,7 @@ struct Explained {
     planning_ms: f64,
     execution_ms: f64,
     rows: usize,
-    /// The cluster's node that has answered, and whether it leads.
+    /// The node that answered, and whether it is the leader.
     answered_by: Option<(u64, bool)>,
 }
 
@@ -307,7 +307,7 @@ fn describe_windows(node: &Arc<dyn ExecutionPlan>) -> Option<String> {
     Some(format!("{}: wdw=[{}]", node.name(), windows.join(", ")))
 }
 
-/// A node's line of the plain text format, and those with what a scan or a search has counted.
+/// Returns a node's line in the plain text format, and extra lines with the counters of a scan or a search.
 fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize) -> (String, Vec<String>) {
     let metrics = node.metrics().filter(|_| how.shows_counts()).unwrap_or_default().aggregate_by_name();
     let rows = [("expected", how.estimates.of(node)), ("rows", metrics.output_rows())];

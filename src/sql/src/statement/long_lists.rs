@@ -1,19 +1,19 @@
-//! Lines of a plan that people can read: of long lists, such as a hundred columns or the numbers of a vector, the first are shown.
+//! Abbreviates long lists in plan text, such as a hundred columns or the elements of a vector, to their first items.
 
 /// Longer lists are cut.
 const ITEMS_MAX: usize = 6;
-/// What is left of them.
+/// The number of items shown of a list that is cut.
 const ITEMS_SHOWN: usize = 3;
 
-/// What a bracket has begun.
+/// A list whose opening bracket has been read.
 struct Open {
     bracket: char,
     items: usize,
-    /// Where the items end that are shown.
+    /// The offset at which the shown items end.
     shown: usize,
 }
 
-/// The text with `[a, b, …, 92 more]` in the place of long lists in brackets; as it is, where brackets do not match.
+/// Replaces long bracketed lists with `[a, b, …, 92 more]`. Text with unmatched brackets is left unchanged.
 pub(super) fn without_long_lists(text: &str) -> String {
     let mut short = String::with_capacity(text.len());
     let mut open: Vec<Open> = Vec::new();

@@ -1,5 +1,5 @@
-//! Runs a statement whose WITH has statements that write. All parts read what was there before any of them wrote, and each sees of
-//! the others only the rows that they return. What nothing reads runs last.
+//! Runs a statement with data-modifying statements in its WITH clause. All parts read the state from before any of them wrote,
+//! and see only each other's returned rows. Parts that nothing reads run last.
 
 use crate::dml::{Held, all_rows};
 use crate::outcome::Outcome;
@@ -14,9 +14,9 @@ use quiver_exec::{SharedRows, locks_rows};
 /// A bound statement and the parts of its WITH that write, in their order.
 #[derive(Debug)]
 pub(crate) struct BoundWith {
-    /// What the client asked for: its rows and its tag.
+    /// The main statement, which provides the result rows and the command tag.
     pub main: Box<Bound>,
-    /// The others.
+    /// The data-modifying statements of the WITH clause.
     pub parts: Vec<Part>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Part {
     pub name: String,
     /// The statement.
     pub bound: Bound,
-    /// Whether the main statement reads them, itself or by way of others.
+    /// Whether the main statement reads this part's rows, directly or through other parts.
     pub is_read: bool,
 }
 

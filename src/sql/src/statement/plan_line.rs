@@ -1,4 +1,4 @@
-//! One node of a plan as a line that fits a terminal. `EXPLAIN VERBOSE` and the JSON format have all that is left out here.
+//! Formats a plan node as a line that fits a terminal. `EXPLAIN VERBOSE` and the JSON format show the omitted details.
 
 use super::long_lists::without_long_lists;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -6,12 +6,12 @@ use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::ExecutionPlan;
 
-/// Columns of a terminal that a plan takes.
+/// The width of a plan, in terminal columns.
 pub(super) const WIDTH: usize = 100;
 /// A detail that would be cut to fewer characters is left out.
 const DETAIL_MIN: usize = 16;
 
-/// What is left of a filter that there is no room for.
+/// The placeholder for a filter that does not fit.
 const CUT_FILTER: &str = "filter=…, ";
 
 /// Details that say how the engine divides its work, not what it does.
@@ -31,12 +31,12 @@ const KEPT: [&str; 6] = ["partitions=", "in order of=", "rows by=", "key lookup=
 /// Details that are the first to be cut.
 const LEAST: [&str; 3] = ["columns=", "output=", "metric="];
 
-/// What a node says of itself, in at most `width` characters unless the names of its table and indexes are longer.
+/// Shortens a node's description to `width` characters, unless the names of its table and indexes need more.
 pub(super) fn brief(node: &dyn ExecutionPlan, text: &str, width: usize) -> String {
     let text = without_long_lists(&without_positions(node, text));
     let (name, details) = text.split_once(": ").unwrap_or((&text, ""));
     let name = name.strip_suffix("Exec").unwrap_or(name);
-    // What a sort has found so far is a filter, too.
+    // A sort also reports a filter, which is only its current bound.
     let is_hidden =
         |detail: &String| begins_with(detail, &HIDDEN) || name == "Sort" && detail.starts_with("filter=");
     let mut details = split(details);
@@ -44,7 +44,7 @@ pub(super) fn brief(node: &dyn ExecutionPlan, text: &str, width: usize) -> Strin
     fitted(name, details, width)
 }
 
-/// `id` for `id@0`, and for `id@0 as id`.
+/// Rewrites `id@0` and `id@0 as id` to `id`.
 fn without_positions(node: &dyn ExecutionPlan, text: &str) -> String {
     let mut columns = Vec::new();
     for input in node.children() {
@@ -55,7 +55,7 @@ fn without_positions(node: &dyn ExecutionPlan, text: &str) -> String {
         columns.extend(collect_columns(expr));
         Ok(TreeNodeRecursion::Continue)
     });
-    // `id@1` is the beginning of `id@12`.
+    // Replace higher positions first, because `id@1` is a prefix of `id@12`.
     columns.sort_by_key(|column| std::cmp::Reverse(column.index()));
     let mut text = text.to_owned();
     for column in columns {
@@ -73,7 +73,7 @@ fn begins_with(detail: &str, starts: &[&str]) -> bool {
     starts.iter().any(|start| detail.starts_with(start))
 }
 
-/// The details between commas that no bracket encloses, each with what parts it from the next one. The name of a table is one, too.
+/// Splits at commas outside brackets, keeping each detail's separator. A table name also counts as a detail.
 fn split(text: &str) -> Vec<String> {
     let (mut details, mut start, mut depth) = (Vec::new(), 0, 0);
     for (at, letter) in text.char_indices() {
@@ -94,7 +94,7 @@ fn split(text: &str) -> Vec<String> {
     details
 }
 
-/// Cuts details, the least telling and the longest first, until the line fits.
+/// Truncates details, the least informative and the longest first, until the line fits.
 fn fitted(name: &str, mut details: Vec<String>, width: usize) -> String {
     loop {
         let line = format!("{name}: {}", details.concat());

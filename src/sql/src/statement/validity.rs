@@ -21,7 +21,7 @@ pub(super) struct Validity {
 }
 
 impl Validity {
-    /// For a plan that has just been made.
+    /// Creates the state for a newly bound plan.
     pub(super) fn new(ctx: &StatementContext<'_>) -> Validity {
         let (definitions, settings_version) = (ctx.txn.catalog().definitions, ctx.settings.version());
         let (role, memory) = (ctx.current_role(), ctx.memory.clone());
@@ -30,7 +30,7 @@ impl Validity {
 }
 
 impl Plan {
-    /// Whether it is what binding would give now.
+    /// Whether binding the statement again would give the same plan.
     pub(super) fn is_current(&self, ctx: &StatementContext<'_>) -> bool {
         let now = (ctx.txn.catalog().definitions, ctx.settings.version());
         let known = self.validity.lock();
@@ -50,7 +50,7 @@ impl Plan {
         is_current
     }
 
-    /// Whether its names mean what they meant, and the same policies apply.
+    /// Whether the plan's names still resolve to the same objects, and the same policies apply.
     pub(super) fn has_same_names(&self, ctx: &StatementContext<'_>) -> bool {
         if !self.has_search_path(ctx) {
             return false;

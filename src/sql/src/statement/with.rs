@@ -1,5 +1,5 @@
-//! `WITH … INSERT | UPDATE | DELETE`, and statements that write inside a WITH. A statement's own query gets the common table
-//! expressions; where one of them writes, a query takes its place that reads the rows it returned.
+//! Binds `WITH … INSERT | UPDATE | DELETE` and data-modifying statements inside WITH. The common table expressions are attached
+//! to the statement's own query, and each one that writes is replaced with a query over its returned rows.
 
 use super::modifying_cte::{BoundWith, Part};
 
@@ -22,7 +22,7 @@ use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Binds one that [`writes`](quiver_parser::writes).
+/// Binds a query that [`writes`](quiver_parser::writes).
 pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
     let binder = &binder.for_parts_of(query);
     let mut query = query.clone();
@@ -38,7 +38,7 @@ pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
     }
     let mut binder = binder.clone();
     let mut parts = Vec::new();
-    // What the WITH is to those that come after.
+    // The WITH clause as later parts see it.
     let mut visible = With { cte_tables: Vec::new(), ..with.clone() };
     let mut silent = HashSet::new();
     let reading: Vec<_> =
@@ -79,7 +79,7 @@ pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
     Ok(Bound::With(BoundWith { main: Box::new(main), parts }))
 }
 
-/// The WITH queries that a statement reads, itself or by way of others; `reading` says what each of them reads.
+/// The WITH queries that a statement reads, directly or indirectly. `reading` lists the relations that each WITH query reads.
 fn read_by(query: &Query, reading: &[(String, Vec<String>)]) -> HashSet<String> {
     let mut read: HashSet<String> = relations(query).into_iter().collect();
     for (name, theirs) in reading.iter().rev() {
@@ -138,7 +138,7 @@ fn prepare_insert(insert: &mut Insert, with: &With) -> Result<()> {
     Ok(())
 }
 
-/// Subqueries of what is planned without the WITH get it.
+/// Attaches the WITH clause to the subqueries of a tree that is planned without it.
 fn give_with(tree: &mut impl VisitMut, with: &With) {
     struct Giver<'a> {
         with: &'a With,
@@ -202,19 +202,19 @@ fn check_aliases(alias: &TableAlias, name: &str, available: usize) -> Result<()>
     Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message))
 }
 
-/// 0A000 for reading what returns nothing.
+/// Fails with 0A000 if the query reads a WITH query that has no RETURNING clause.
 fn refuse_silent(query: &Query, silent: &HashSet<String>) -> Result<()> {
     let Some(name) = reads(query, silent) else { return Ok(()) };
     let message = format!("WITH query \"{name}\" does not have a RETURNING clause");
     Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
-/// One of the names, if the query reads it from a FROM or USING.
+/// Returns one of `names` that the query reads in FROM or USING.
 fn reads(query: &Query, names: &HashSet<String>) -> Option<String> {
     relations(query).into_iter().find(|name| names.contains(name))
 }
 
-/// Plain names that a query reads from. The table that it writes is none of them.
+/// The unqualified relation names that a query reads from, excluding its write target.
 fn relations(query: &Query) -> Vec<String> {
     struct Names(Vec<String>);
     impl Visitor for Names {

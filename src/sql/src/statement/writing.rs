@@ -6,7 +6,7 @@ use quiver_analyzer::context::StatementContext;
 use quiver_catalog::{Securable, Table};
 use quiver_parser::{BackupCommand, CopySource, CopyStatement, LockingClause, Parsed, Statement, writes};
 
-/// What a statement that writes is called in the refusal of a read-only transaction.
+/// The command name for the read-only transaction error, or `None` if the statement does not write.
 pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
     let fixed = match &parsed.statement {
         Statement::Plannable(statement) => return of_tree(statement),
