@@ -9,16 +9,16 @@
 //! - `names`: scopes, and what a name means in them: relations, columns, types, views.
 //! - `expressions`: the walk over expressions: literals, casts, conditions, rows, calls, subqueries.
 //! - `queries`: the walk over queries: FROM, select lists, grouping, windows, ordering, set operations, WITH.
-//! - `types`, `operators`, `functions`: PostgreSQL's rules over operands that are analysed already. They know no syntax.
+//! - `types`, `operators`, `functions`: PostgreSQL's rules for analysed operands, independent of the syntax tree.
 //! - `routines`: calls of user-defined functions, and the variables inside them.
 //! - `access`: the privileges that a statement needs, and the policies of row-level security.
 //! - `definitions`: the texts that the catalog stores, resolved to objects and printed from them.
-//! - `context`, `statement`: what a statement is analysed against, and what becomes of its plan.
+//! - `context`, `statement`: the catalog and session of a statement, and the entry points that plan and start it.
 //! - `legacy`: forms that only released versions accept, not PostgreSQL.
 //!
-//! Two facts about DataFusion shape the plans. It finds columns by name, so every relation of a statement and every column of
-//! a plan node gets a name of its own (`t`, `t_1`), and the names that clients see are kept beside the plan. And it knows
-//! Arrow types only, so a value whose SQL type is not told by its Arrow type is wrapped in a call that says it.
+//! Two facts about DataFusion shape the plans. It finds columns by name, so every relation of a statement and every column of a
+//! plan node gets a unique name (`t`, `t_1`), and the names that clients see are kept beside the plan. It also has only Arrow
+//! types, so a value whose Arrow type does not identify its SQL type is wrapped in a call that labels it.
 //!
 //! Aggregates, window functions and set-returning functions stay inside their expressions until a SELECT has been read whole.
 //! `queries::grouping`, `queries::windows` and `queries::set_returning` then move them into plan nodes, in that order.

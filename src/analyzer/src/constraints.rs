@@ -8,12 +8,13 @@ use quiver_base::{IndexId, Reservation, TableId};
 use quiver_catalog::{Deferral, ForeignKey, Referrer, Table, Trigger, TriggerEvent};
 use std::sync::Arc;
 
-/// What is left to be done for foreign keys. A savepoint keeps a copy: what was checked after it is due again once it is rolled back.
+/// The pending foreign key checks and triggers. A savepoint keeps a copy, so that rolling back to it makes the checks that ran
+/// after it due again.
 #[derive(Clone, Debug, Default)]
 pub struct PendingChecks {
-    /// At the end of the statement.
+    /// The events to process at the end of the statement.
     statement: Vec<Event>,
-    /// At the end of the transaction.
+    /// The events to process at the end of the transaction.
     transaction: Vector<Event>,
     /// The constraint triggers that wait for the end of the transaction.
     deferred_rows: Vector<WrittenRows>,
@@ -70,33 +71,33 @@ pub struct Packed {
 #[derive(Debug)]
 pub struct Suspended(Vec<Event>, PendingTriggers);
 
-/// What happened, with the memory that it takes until it has been dealt with.
+/// A change of keys, with the memory that is reserved until it has been processed.
 #[derive(Clone, Debug)]
 pub struct Event {
     /// The foreign key or the exclusion constraint.
     pub referrer: Referrer,
-    /// What happened.
+    /// The change to the keys.
     pub change: Change,
-    /// For the keys.
+    /// The memory reserved for the keys.
     pub _memory: Arc<Reservation>,
 }
 
 /// What may have violated a constraint. Keys are one array a column of the foreign key, in its order, without NULLs.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Rows refer to keys that were not there when they were written.
+    /// Rows refer to keys that did not exist when the rows were written.
     Missing(Vec<ArrayRef>),
     /// Rows refer to keys that have not been looked up yet, because their constraint is deferred.
     Unchecked(Vec<ArrayRef>),
-    /// Keys have gone.
+    /// Referenced keys were deleted.
     Gone(Vec<ArrayRef>),
-    /// Keys have gone, or have become others, and rows may be left that refer to them.
+    /// Referenced keys were deleted or changed, and rows may still refer to them.
     Left(Vec<ArrayRef>),
-    /// Keys have become others.
+    /// Referenced keys were changed.
     Moved {
-        /// What they were.
+        /// The old keys.
         from: Vec<ArrayRef>,
-        /// What they are; may be NULL.
+        /// The new keys, which may be NULL.
         to: Vec<ArrayRef>,
     },
     /// Rows have been written under a deferrable exclusion constraint. The batch has the columns that the constraint reads.
@@ -117,7 +118,7 @@ impl Change {
     }
 }
 
-/// Which constraints wait for the end of the transaction, as far as SET CONSTRAINTS has said so.
+/// The modes, deferred or immediate, that SET CONSTRAINTS has chosen.
 #[derive(Clone, Debug, Default)]
 pub struct Modes {
     all: Option<bool>,
@@ -125,7 +126,7 @@ pub struct Modes {
 }
 
 impl Modes {
-    /// Whether a unique key or a constraint trigger waits. SET CONSTRAINTS may have named it by any of some oids.
+    /// Whether a unique key or a constraint trigger is deferred. SET CONSTRAINTS may have named it by any of `oids`.
     pub fn defers(&self, oids: impl IntoIterator<Item = u32>, deferral: Deferral) -> bool {
         let named = oids.into_iter().find_map(|oid| self.each.get(&oid).copied());
         !deferral.is_never() && named.or(self.all).unwrap_or(deferral == Deferral::Initially)
@@ -136,19 +137,19 @@ impl Modes {
         *self = Modes { all: Some(deferred), each: HashMap::new() };
     }
 
-    /// SET CONSTRAINTS of one, by its oid.
+    /// Applies SET CONSTRAINTS to the constraint with this oid.
     pub fn set(&mut self, constraint: u32, deferred: bool) {
         self.each.insert(constraint, deferred);
     }
 
-    /// Whether checks of a foreign key wait.
+    /// Whether the checks of a foreign key are deferred.
     pub fn is_deferred(&self, constraint: u32, key: &ForeignKey) -> bool {
         key.deferrable && self.each.get(&constraint).copied().or(self.all).unwrap_or(key.deferred)
     }
 }
 
 impl PendingChecks {
-    /// Leaves something for the end of the statement, or of the transaction.
+    /// Queues an event for the end of the statement or, if `deferred`, of the transaction.
     pub fn push(&mut self, event: Event, deferred: bool) {
         match deferred {
             true => self.transaction.push_back(event),
@@ -172,12 +173,12 @@ impl PendingChecks {
         Suspended(self.statement, self.triggers) = suspended;
     }
 
-    /// What the statement still has to do, in order.
+    /// Removes and returns the events that are due at the end of the statement, in order.
     pub fn take_statement(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.statement)
     }
 
-    /// Makes what waits for the end of the transaction due now: of the constraints that do not wait any more, or all of it.
+    /// Makes the deferred events of the constraints that pass `is_due` due now.
     pub fn call_in(&mut self, is_due: impl Fn(&Referrer) -> bool) {
         let (due, waiting): (Vec<Event>, Vec<Event>) =
             std::mem::take(&mut self.transaction).into_iter().partition(|event| is_due(&event.referrer));
@@ -220,8 +221,8 @@ impl PendingChecks {
         !self.transaction.is_empty() || !self.deferred_rows.is_empty()
     }
 
-    /// Whether a table has checks to come: it cannot be altered or truncated meanwhile. `parent`: the table that a foreign key refers to,
-    /// whose checks they are if its keys have gone.
+    /// Whether a table has pending checks, during which it cannot be altered or truncated. `parent` returns the table that a
+    /// foreign key refers to; the checks for removed keys belong to that table.
     pub fn concerns(&self, table: TableId, parent: impl Fn(&Referrer) -> Option<TableId>) -> bool {
         self.deferred_rows.iter().any(|it| it.triggered.table.id == table)
             || self.transaction.iter().any(|event| match event.change {
@@ -234,7 +235,7 @@ impl PendingChecks {
             })
     }
 
-    /// What SET CONSTRAINTS has said.
+    /// The modes that SET CONSTRAINTS has chosen.
     pub fn modes(&mut self) -> &mut Modes {
         &mut self.modes
     }

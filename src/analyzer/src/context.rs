@@ -1,4 +1,4 @@
-//! What a statement can reach while it is analysed and executed.
+//! The context in which a statement is analysed and executed.
 
 mod calls;
 mod cursors;
@@ -29,28 +29,29 @@ use quiver_wire::notice::Notice;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-/// What a statement can reach while it is analysed and executed. The session has begun the statement: the snapshot is
-/// taken, the clock for `statement_timeout` runs.
+/// The state that a statement can access while it is analysed and executed. The session has already begun the statement: the
+/// snapshot is taken, and the `statement_timeout` clock is running.
 pub struct StatementContext<'a> {
     /// The node.
     pub cluster: &'a Arc<Cluster>,
     /// The planner and executor.
     pub engine: &'a Arc<Engine>,
-    /// What it reserves memory from, within its session's quotas.
+    /// The budget from which the statement reserves memory, within its session's quotas.
     pub memory: &'a Arc<MemoryBudget>,
     /// The session's transaction, or the statement's own.
     pub txn: &'a mut Txn,
-    /// Shared with the session: set_config writes here too.
+    /// The settings. They are shared with the session, and `set_config` also writes to them.
     pub settings: &'a Settings,
-    /// Who is asking.
+    /// The session that runs the statement.
     pub session: &'a Arc<SessionInfo>,
     /// Set on cancel, timeout and disconnect.
     pub cancel: Arc<AtomicBool>,
-    /// Inside BEGIN, or one of several statements of a string: CREATE DATABASE and its kin are refused then.
+    /// Whether the statement is inside BEGIN or is one of several in a query string. CREATE DATABASE and similar statements are
+    /// then refused.
     pub in_block: bool,
-    /// The clauses of the statement at hand that its tree has no node for.
+    /// The clauses of the current statement that the syntax tree cannot represent.
     pub extensions: Arc<Extensions>,
-    /// While several parts of one statement write: what they have in common.
+    /// The state shared by the parts of a statement that has data-modifying WITH queries.
     pub modifying_cte: Option<ModifyingCte>,
     /// Set while EXPLAIN ANALYZE runs a statement that writes. It receives the plan that finds the statement's rows.
     pub explained: Option<ExplainedPlan>,
@@ -58,7 +59,7 @@ pub struct StatementContext<'a> {
     pub cursor: Option<Arc<CursorRows>>,
     /// Foreign keys that wait for the end of the statement or of the transaction.
     pub pending: &'a mut PendingChecks,
-    /// Sent before the statement's result.
+    /// The notices to send before the statement's result.
     pub notices: &'a mut Vec<Notice>,
     /// Runs the user-defined functions that the statement calls.
     pub calls: &'a Calls,
@@ -76,14 +77,14 @@ impl StatementContext<'_> {
         quiver_base::RowStore::new(self.memory, what, Some(files))
     }
 
-    /// Takes the snapshot of a statement that begins, and lets the search path follow the privileges in its catalog.
+    /// Takes the snapshot for a new statement, and updates the search path for the privileges in that snapshot's catalog.
     pub async fn begin_statement(&mut self) -> quiver_base::Result<()> {
         self.txn.begin_statement().await?;
         self.settings.see_catalog(&self.txn.catalog(), self.session.database_id);
         Ok(())
     }
 
-    /// The oid of the role that the session acts as: the owner of what it makes.
+    /// The oid of the session's current role, which owns the objects that the session creates.
     pub fn current_role(&self) -> u32 {
         quiver_backends::current_role(&self.txn.catalog(), self.settings)
     }
@@ -92,11 +93,11 @@ impl StatementContext<'_> {
 /// A parameter's value, carried by the Arrow type of its SQL type. NULL is the typed null.
 pub type ParamValue = ScalarValue;
 
-/// What the parts of one statement have in common.
+/// The state shared by the parts of a statement that has data-modifying WITH queries.
 pub struct ModifyingCte {
-    /// What all of them see.
+    /// The read snapshot of all parts.
     pub view: ReadView,
-    /// Rows that a part has ended: the others leave them alone.
+    /// The rows that a part has updated or deleted. The other parts skip them.
     pub ended: RowRefSet,
     /// Rows that a part has written.
     pub made: RowRefSet,

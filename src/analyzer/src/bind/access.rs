@@ -23,7 +23,7 @@ use quiver_base::TableId;
 use quiver_catalog::Access;
 use std::borrow::Cow;
 
-/// On whose behalf a binder reads.
+/// The role and the circumstances under which a binder reads relations.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Viewpoint {
     /// The owner of the view that is being analysed; `None` for the current role.

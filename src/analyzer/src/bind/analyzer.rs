@@ -48,7 +48,7 @@ pub struct Analyzer<'a> {
 #[derive(Clone, Debug)]
 pub(super) struct AnalyzedQuery {
     pub(super) plan: LogicalPlan,
-    /// What the statement calls each column. The plan's names may differ, as they are unique.
+    /// The name of each column in the statement. The plan's names may differ, because they must be unique.
     pub(super) names: Vec<String>,
     /// By position, the literals and parameters that were left without a type. The plan has a NULL in their place.
     pub(super) untyped: Vec<(usize, Expr)>,
@@ -78,12 +78,12 @@ impl AnalyzedQuery {
     }
 }
 
-/// What becomes of an output column that is a literal or a parameter without a type.
+/// How to treat an output column that is an untyped literal or parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Untyped {
-    /// It is text.
+    /// The column becomes text.
     AsText,
-    /// The set operation or the INSERT that reads it gives it a type.
+    /// The column stays untyped. The set operation or the INSERT that reads it gives it a type.
     Kept,
 }
 
@@ -148,7 +148,7 @@ impl<'a> Analyzer<'a> {
         self
     }
 
-    /// The rules of types over the columns of this level, for the operands of the current node.
+    /// Returns the typing rules for the operands of the current node, over the columns of this query level.
     pub(super) fn typing(&self) -> Typing<'_> {
         Typing {
             collation: &self.scope.collation,

@@ -50,7 +50,7 @@ pub(super) fn contains(expr: &Expr, test: impl Fn(&Expr) -> bool) -> bool {
     expr.exists(|part| Ok(test(part))).unwrap_or(true)
 }
 
-/// The subquery that an expression is.
+/// Returns the subquery of an expression that is a subquery node.
 pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
     match expr {
         Expr::ScalarSubquery(subquery) => Some(subquery),
@@ -91,7 +91,7 @@ pub(super) fn position_among(found: &[Expr]) -> impl FnMut(&Expr) -> Option<usiz
     }
 }
 
-/// Replaces the outermost parts of an expression for which `replacement` has one.
+/// Replaces the outermost parts of an expression for which `replacement` returns a new expression.
 pub(super) fn replace(expr: &mut Expr, mut replacement: impl FnMut(&Expr) -> Option<Expr>) -> Result<()> {
     let replaced = std::mem::take(expr).transform_down(|part| {
         Ok(match replacement(&part) {
@@ -113,7 +113,7 @@ pub(super) fn columns(plan: &LogicalPlan) -> Vec<Expr> {
     plan.schema().iter().map(Expr::from).collect()
 }
 
-/// An expression under the name of a plan's column, in whose place it is to stand.
+/// Gives an expression the name of the plan's column that it replaces.
 pub(super) fn in_place_of(expr: Expr, plan: &LogicalPlan, at: usize) -> Expr {
     let (qualifier, field) = plan.schema().qualified_field(at);
     expr.alias_qualified(qualifier.cloned(), field.name())
@@ -174,12 +174,12 @@ pub(super) fn subquery(plan: LogicalPlan) -> Subquery {
 /// Gives out each name once: `t`, then `t_1`, `t_2`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UniqueNames {
-    /// The names that are taken, each with the last number that was tried behind it.
+    /// The names that are taken, each with the last numeric suffix that was tried.
     taken: HashMap<String, usize>,
 }
 
 impl UniqueNames {
-    /// Names beside which the columns of a plan may stand.
+    /// Creates a set in which the plan's column names are already taken.
     pub(super) fn beside(plan: &LogicalPlan) -> UniqueNames {
         UniqueNames { taken: plan.schema().fields().iter().map(|field| (field.name().clone(), 0)).collect() }
     }
@@ -211,7 +211,7 @@ impl UniqueNames {
     }
 }
 
-/// The columns of a schema under names that differ, as DataFusion wants them.
+/// Returns the schema with unique column names, which DataFusion requires.
 pub fn with_unique_names(schema: &Schema) -> SchemaRef {
     let mut names = UniqueNames::default();
     let fields =

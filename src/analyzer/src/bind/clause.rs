@@ -1,8 +1,8 @@
-//! The clauses in which an expression can stand, and what each of them allows.
+//! The clauses in which an expression can appear, and the kinds of expression that each clause allows.
 
 use quiver_base::{Error, Result, SqlState};
 
-/// Where an expression stands.
+/// The clause in which an expression appears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // SQL's words
 pub enum Clause {
@@ -81,7 +81,7 @@ impl Clause {
         }
     }
 
-    /// 42803 unless an aggregate may stand here.
+    /// Raises 42803 unless the clause allows aggregates.
     pub(super) fn allow_aggregate(self) -> Result<()> {
         use Clause::*;
         let message = match self {
@@ -92,7 +92,7 @@ impl Clause {
         Err(Error::new(SqlState::GROUPING_ERROR, message))
     }
 
-    /// 42P20 or 42803 unless a window function may stand here.
+    /// Raises 42P20 or 42803 unless the clause allows window functions.
     pub(super) fn allow_window(self) -> Result<()> {
         let message = match self {
             Clause::Select | Clause::OrderBy | Clause::DistinctOn => return Ok(()),
@@ -106,7 +106,7 @@ impl Clause {
         Err(Error::new(SqlState::WINDOWING_ERROR, message))
     }
 
-    /// 0A000 unless a set-returning function may stand here.
+    /// Raises 0A000 unless the clause allows set-returning functions.
     pub(super) fn allow_set(self) -> Result<()> {
         use Clause::*;
         let message = match self {
@@ -120,7 +120,7 @@ impl Clause {
         Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 
-    /// 0A000 unless a subquery may stand here.
+    /// Raises 0A000 unless the clause allows subqueries.
     pub(super) fn allow_subquery(self) -> Result<()> {
         use Clause::*;
         match self {

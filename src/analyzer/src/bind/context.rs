@@ -1,4 +1,4 @@
-//! What one statement is analysed against: the catalog, the session's names and functions, and the types of its parameters.
+//! The environment in which a statement is analysed: the catalog, the session's names and functions, and the parameter types.
 
 use crate::bind::access::Viewpoint;
 use crate::bind::definitions::notes::Notes;
@@ -50,17 +50,17 @@ pub(super) struct Intermediate {
 /// Plans one statement. Cheap to clone; clones share the types of parameters.
 #[derive(Clone)]
 pub struct Binder {
-    /// Plans and runs.
+    /// The query engine, which plans and executes statements.
     pub engine: Arc<Engine>,
-    /// DataFusion's side.
+    /// DataFusion's session state.
     pub state: Arc<SessionState>,
     /// The session's database.
     pub database: Arc<Database>,
-    /// Schemas of unqualified names, in order.
+    /// The schemas in which unqualified names are looked up, in order.
     pub search_path: Vec<String>,
     /// Parameter types found so far.
     pub params: Arc<Params>,
-    /// Text forms.
+    /// The settings for converting values to and from text.
     pub style: Arc<CastStyle>,
     /// How the statement's literals are read, if the session's settings have changed since it was prepared.
     pub literal_style: Option<Arc<CastStyle>>,
@@ -72,9 +72,9 @@ pub struct Binder {
     /// Whether the statement has parts that are analysed separately, and reads a WITH query more than once.
     pub(super) shares_with_queries: bool,
     intermediates: Vec<Intermediate>,
-    /// The clauses of the statement that its tree has no node for.
+    /// The clauses of the statement that the syntax tree cannot represent.
     pub extensions: Arc<Extensions>,
-    /// What was looked up.
+    /// The catalog objects that the analysis has looked up.
     pub reads: Arc<Reads>,
     /// Whether a subquery's column of bare NULLs or parameters takes its type from its use.
     pub(super) keeps_untyped_columns: bool,
@@ -83,7 +83,7 @@ pub struct Binder {
     pub(super) viewpoint: Viewpoint,
     /// How many calls of functions that run a query enclose this statement.
     pub(super) nesting: u8,
-    /// Where plans call user-defined functions. A binder that serves no session knows none of these.
+    /// The site through which plans call user-defined functions. A binder without a session cannot call them.
     pub(super) site: Option<Arc<CallSite>>,
     /// The variables in scope, if the statement is part of such a function.
     pub variables: Option<Arc<Variables>>,
@@ -113,14 +113,14 @@ impl Binder {
         Binder { site: Some(site), ..self }
     }
 
-    /// What the statement sees.
+    /// Returns the read snapshot of the statement.
     pub fn view_of(ctx: &StatementContext<'_>) -> ReadView {
         let within = ctx.modifying_cte.as_ref().map(|modifying_cte| modifying_cte.view.clone());
         within.unwrap_or_else(|| ctx.txn.read_view())
     }
 
-    /// A binder over what is committed now, whatever the statement's snapshot: for who holds a lock against other writers and
-    /// must not miss a row.
+    /// Creates a binder over the latest committed data, regardless of the statement's snapshot. It is for callers that hold a
+    /// lock against other writers and must not miss a row.
     pub fn of_newest(ctx: &StatementContext<'_>) -> Binder {
         Binder::of_view(ctx, ctx.txn.newest_view(), &[])
     }
@@ -139,7 +139,7 @@ impl Binder {
         }
     }
 
-    /// What running plans ask of the statement.
+    /// Builds the per-statement state that a plan needs while it runs.
     pub fn query_context(ctx: &StatementContext<'_>, view: ReadView) -> QueryContext {
         let query_nodes = ctx.cluster.workers().query_nodes();
         QueryContext {
@@ -174,8 +174,9 @@ impl Binder {
         }
     }
 
-    /// A binder of nobody's statement, over no rows: for what the catalog keeps as text. It has the given text search objects, and
-    /// all extensions, because the text was checked against those of its own database. Query and data nodes have no `cluster`.
+    /// Creates a binder without a statement or rows, for SQL text that the catalog stores. It has the given text search objects,
+    /// and all extensions, because the text was checked against those of its own database. Query and data nodes have no
+    /// `cluster`.
     pub fn of_server(
         cluster: Option<Arc<Cluster>>,
         engine: &Arc<Engine>,
@@ -258,7 +259,7 @@ impl Binder {
         }
     }
 
-    /// A binder over the same snapshot with names of its own: for a view's query.
+    /// Creates a binder over the same snapshot with its own parameters and search path, such as a view's query needs.
     pub(super) fn inside(&self, params: Params, search_path: Vec<String>) -> Binder {
         Binder {
             search_path,
@@ -297,7 +298,7 @@ impl Binder {
         &self.system.settings
     }
 
-    /// What names of types stand for.
+    /// Returns the resolver for type names.
     pub fn type_names(&self) -> TypeNames {
         TypeNames::new(self.database.clone(), self.search_path.clone())
     }
@@ -314,7 +315,7 @@ impl Binder {
         self.intermediates.push(Intermediate { name, rows, columns });
     }
 
-    /// A table or a view by its name in a statement; 42P01.
+    /// Finds a table or a view by its name in a statement. Raises 42P01 if there is none.
     pub(super) fn relation(&self, name: &RelationName) -> Result<Relation> {
         self.use_schema_of(name)?;
         let defined = self.as_defined(name);
@@ -325,7 +326,7 @@ impl Binder {
         Ok(found)
     }
 
-    /// The table that COPY TO names; 42P01.
+    /// Finds the table that COPY TO names. Raises 42P01 if there is none, and 42809 for a view.
     pub fn table(&self, name: &RelationName) -> Result<Arc<Table>> {
         match self.relation(name)? {
             Relation::Table(table) => Ok(table),
@@ -337,7 +338,7 @@ impl Binder {
         }
     }
 
-    /// The rows of a function that gives those of a system relation.
+    /// Returns the rows of a table function that exposes a system relation.
     pub(super) fn system_function(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         let rows = quiver_pg_catalog::table_function(name, &self.system).transpose()?;
         if rows.is_some() {
@@ -347,7 +348,7 @@ impl Binder {
         Ok(rows)
     }
 
-    /// What a name in FROM stands for; 42P01. The scan of a table that `is_locked` also gives the places of its rows.
+    /// Resolves a name in FROM, or raises 42P01. If `is_locked`, the scan of a table also returns the locations of its rows.
     pub(super) fn stored(&self, name: &RelationName, is_locked: bool) -> Result<Stored> {
         if name.schema.as_deref() == Some(INTERMEDIATE_SCHEMA)
             && let Some(found) = self.intermediates.iter().find(|rows| rows.name == name.name)
@@ -378,14 +379,14 @@ impl Binder {
         })
     }
 
-    /// The function that returns one value and has this name.
+    /// Finds the scalar function with this name.
     pub(super) fn function(&self, name: &str) -> Option<Arc<ScalarUDF>> {
         if let ("pg_trigger_depth", Some(site)) = (name, &self.site) {
             return Some(super::routines::trigger_depth(site.clone()));
         }
         self.reads.note_function(name);
         let of_catalog = quiver_pg_catalog::function(name, &self.system);
-        // These look for relations when they are called, in the catalog that they were bound by.
+        // These functions look up relations at call time, in the catalog version that they were bound with.
         if of_catalog.is_some() || matches!(name, "nextval" | "currval" | "setval") {
             self.reads.note_all();
         }
@@ -393,7 +394,7 @@ impl Binder {
     }
 }
 
-/// What system relations and functions read.
+/// Builds the context that system relations and catalog functions read.
 pub fn catalog_context(ctx: &StatementContext<'_>) -> Arc<CatalogContext> {
     Arc::new(CatalogContext {
         cluster: Some(ctx.cluster.clone()),
@@ -405,7 +406,7 @@ pub fn catalog_context(ctx: &StatementContext<'_>) -> Arc<CatalogContext> {
     })
 }
 
-/// What text means in this session.
+/// Returns the session's settings for converting values to and from text.
 pub fn cast_style(ctx: &StatementContext<'_>) -> CastStyle {
     style_over(ctx, &catalog_context(ctx), &Arc::default())
 }

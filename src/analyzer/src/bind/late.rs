@@ -1,5 +1,5 @@
-//! A binder for what a statement may have to plan while it runs. Most that run again have it all planned, and to make one takes longer than to
-//! write a row.
+//! A lazily created binder, for anything that a statement may have to plan while it runs. Most repeated statements are fully
+//! planned already, and creating a binder takes longer than writing a row.
 
 use super::context::{Binder, cast_style, catalog_context};
 use crate::context::StatementContext;
@@ -10,7 +10,7 @@ use quiver_settings::Settings;
 use quiver_types::CastStyle;
 use std::sync::{Arc, OnceLock};
 
-/// A binder over what the statement saw when this was made.
+/// A binder that is created on first use, over the snapshot that the statement had when this value was made.
 pub struct LateBinder {
     system: Arc<CatalogContext>,
     engine: Arc<Engine>,
@@ -20,7 +20,7 @@ pub struct LateBinder {
 }
 
 impl LateBinder {
-    /// Over the statement's snapshot, as it is by now.
+    /// Captures the statement's current snapshot.
     pub fn new(ctx: &StatementContext<'_>) -> LateBinder {
         LateBinder {
             system: catalog_context(ctx),
@@ -51,7 +51,7 @@ impl LateBinder {
         &self.engine
     }
 
-    /// What text means in the session.
+    /// The session's settings for converting values to and from text.
     pub fn style(&self) -> &CastStyle {
         &self.style
     }
@@ -61,7 +61,7 @@ impl LateBinder {
         &self.context
     }
 
-    /// The binder.
+    /// Returns the binder, creating it on first use.
     pub fn get(&self) -> &Binder {
         self.made.get_or_init(|| {
             let state = self.engine.state(self.context.clone());

@@ -1,4 +1,4 @@
-//! What the names in a statement stand for: relations, columns, types, views, oids.
+//! Resolves the names in a statement to relations, columns, types, views and oids.
 
 pub(super) mod columns;
 pub(super) mod errors;

@@ -1,4 +1,4 @@
-//! What binding has looked up in the catalog, so that a plan outlives changes of everything else.
+//! Records the catalog lookups of a statement, so that its cached plan survives changes to unrelated objects.
 
 use super::access::requirements::Requirements;
 use super::names::relations::{RelationName, find_table, find_view};
@@ -9,7 +9,7 @@ use quiver_functions::{Effect, Properties};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// Shared by all binders of a statement.
+/// The catalog lookups of a statement. All binders of the statement share them.
 #[derive(Debug, Default)]
 pub struct Reads {
     /// How many conditions of domains are being compiled within each other.
@@ -17,7 +17,7 @@ pub struct Reads {
     names: Mutex<Vec<(RelationName, Vec<String>, Relation)>>,
     /// Tables that foreign keys lead to.
     linked: Mutex<Vec<(TableId, Option<Arc<Table>>)>>,
-    /// A system relation was read, or something that may look for whatever it likes.
+    /// Whether the plan depends on the whole catalog, because it reads a system relation or may look up arbitrary objects.
     pub(super) is_all: Arc<AtomicBool>,
     /// A function of the plan holds the snapshot of the statement, so the plan serves only one execution.
     has_snapshot: AtomicBool,
@@ -39,7 +39,7 @@ pub struct Reads {
     pub requirements: Requirements,
 }
 
-/// What a name stands for.
+/// The table or view that a name resolves to.
 #[derive(Clone, Debug)]
 pub(crate) enum Relation {
     Table(Arc<Table>),
@@ -47,7 +47,7 @@ pub(crate) enum Relation {
 }
 
 impl Relation {
-    /// By its name in a statement.
+    /// Finds a table or view by its name in a statement.
     pub(super) fn find(database: &Database, path: &[String], name: &RelationName) -> Option<Relation> {
         match find_table(database, path, name) {
             Some(table) => Some(Relation::Table(table.clone())),
@@ -72,7 +72,7 @@ impl Reads {
         }
     }
 
-    /// For a table that is written to.
+    /// Records the tables that foreign keys link to a table that the statement writes.
     pub(super) fn note_linked(&self, database: &Database, table: &Table) {
         let own = table.foreign_keys().map(|(_, key)| key.table);
         let linked = own.chain(table.referrers.iter().map(|referrer| referrer.table));
@@ -147,7 +147,7 @@ impl Reads {
         self.is_all.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the same would be found in a database that has changed.
+    /// Whether the recorded lookups would give the same results in a changed database.
     pub fn hold(&self, before: &Database, now: &Database) -> bool {
         let is_same = |id: &TableId, linked: &Option<Arc<Table>>| match (linked, now.tables.get(id)) {
             (Some(one), Some(other)) => Arc::ptr_eq(one, other),

@@ -1,4 +1,4 @@
-//! What the rest of the server asks of a binder: a query or an expression analysed, its parameters filled in, its plan started.
+//! The binder's entry points: they analyse a query or an expression, substitute its parameters, and start its plan.
 
 use super::analyzer::{Analyzer, Untyped};
 use super::clause::Clause;
@@ -30,9 +30,9 @@ use std::sync::Arc;
 /// A query whose names and types are known.
 #[derive(Clone, Debug)]
 pub struct BoundQuery {
-    /// Unoptimised, with parameters.
+    /// The unoptimised plan, which still contains parameters.
     pub plan: LogicalPlan,
-    /// What a client is told about the columns.
+    /// The result columns as they are described to the client.
     pub schema: SchemaRef,
     /// For each of the first columns, the oid of its type if that is a domain or an array of one.
     pub domains: Vec<Option<u32>>,
@@ -44,7 +44,8 @@ impl Binder {
         self.bind_as(query, &[])
     }
 
-    /// Plans a query that runs at once and is given no parameters: 42P02 if it has one, and 42501 if the current role may not run it.
+    /// Plans a query that runs immediately and without parameter values. Raises 42P02 if it has a parameter, and 42501 if the
+    /// current role may not run it.
     pub fn bind_alone(&self, query: &ast::Query) -> Result<BoundQuery> {
         let bind_once = || self.or_with_untyped_columns(|binder| binder.bind(query));
         let bound = self.functions.assuming_fixed_settings(bind_once);
@@ -60,7 +61,7 @@ impl Binder {
         }
     }
 
-    /// Plans a query for columns of these types: constants and parameters without a type of their own have those of the columns.
+    /// Plans a query whose rows go into columns of these types. Untyped constants and parameters take the types of the columns.
     pub fn bind_as(&self, query: &ast::Query, columns: &[SqlType]) -> Result<BoundQuery> {
         let untyped = if columns.is_empty() { Untyped::AsText } else { Untyped::Kept };
         let mut rows =
@@ -75,7 +76,8 @@ impl Binder {
         Ok(BoundQuery { plan, schema, domains })
     }
 
-    /// Analyses an expression that stands alone, over the columns of a schema. That of a default or an index is taken to be stored already.
+    /// Analyses a standalone expression over the columns of a schema. Outside VALUES, as in a default or an index, it is treated
+    /// as a stored definition.
     pub fn expression(&self, expr: &ast::Expr, schema: &DFSchema, clause: Clause) -> Result<Expr> {
         let is_stored = clause != Clause::Values;
         Analyzer { is_stored, ..Analyzer::over(self, schema) }.expression(expr, clause)
@@ -105,7 +107,7 @@ impl Binder {
             .expression(expr, clause)
     }
 
-    /// A typed expression cast to the type of the column it is stored in; 42804 if PostgreSQL would not do that unasked.
+    /// Casts a typed expression to the type of the column that stores it. Raises 42804 if PostgreSQL has no such assignment cast.
     pub fn assigned(
         &self,
         expr: Expr,
@@ -147,7 +149,7 @@ impl Binder {
         records::fields(row, &typing)?.into_iter().map(typed).collect()
     }
 
-    /// 42804 unless the expression is a boolean.
+    /// Raises 42804 unless the expression is a boolean.
     pub fn boolean(&self, expr: Expr, schema: &DFSchema, clause: &str) -> Result<Expr> {
         self.typing(schema).boolean(expr, clause)
     }
@@ -164,7 +166,7 @@ impl Binder {
         self.typing(schema).of(expr)
     }
 
-    /// Types that a client is told, without modifiers.
+    /// The parameter types that are reported to the client, without modifiers.
     pub fn param_types(&self) -> Result<Vec<SqlType>> {
         Ok(self.params.finish()?.iter().map(without_modifier).collect())
     }
@@ -175,7 +177,7 @@ impl Binder {
             return Ok(plan);
         }
         let filled = plan.transform_up_with_subqueries(|node| {
-            // What is above knows an expression by its name, which says the parameter.
+            // Parent nodes refer to an expression by its name, which mentions the parameter, so the name must be preserved.
             let names = NamePreserver::new(&node);
             let changed = node.map_expressions(|expr| {
                 let name = names.save(&expr);
@@ -198,7 +200,7 @@ impl Binder {
         Ok(filled.map_err(from_datafusion)?.data)
     }
 
-    /// A parameter's value as a literal; whatever else as it is.
+    /// Replaces a parameter with its value as a literal. Other expressions are returned unchanged.
     pub fn fill_expr(&self, expr: Expr, values: &[ScalarValue], types: &[SqlType]) -> Result<(Expr, bool)> {
         let Expr::Placeholder(Placeholder { id, field }) = &expr else { return Ok((expr, false)) };
         let index = params::index(id).unwrap_or(usize::MAX);
@@ -249,7 +251,7 @@ impl Binder {
             .map_err(from_datafusion)
     }
 
-    /// All rows of a table with where each is stored, in two columns at the end.
+    /// Scans all rows of a table, with each row's storage location in two extra columns at the end.
     pub fn scan_with_places(&self, table: &Arc<Table>) -> Result<LogicalPlan> {
         let provider = quiver_exec::CollectionTable::new(table.clone(), true);
         let source = datafusion::datasource::provider_as_source(provider);

@@ -1,4 +1,4 @@
-//! Types: what an expression's type is, how untyped ones get one, casts, and what a result says of its columns.
+//! Type rules: the type of an expression, the typing of untyped values, casts, and the description of result columns.
 
 pub(super) mod casts;
 pub(super) mod collations;

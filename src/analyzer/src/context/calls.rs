@@ -31,8 +31,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 /// How often a call that waits checks whether its statement has been cancelled.
 const CANCEL_CHECK: Duration = Duration::from_millis(10);
 
-/// The most calls from expressions that run at once on a node. Each may block a thread, and the runtime must have that many to spare:
-/// without a free thread, it could not even deliver the cancel that ends a call.
+/// The maximum number of concurrent calls from expressions on a node. Each may block a thread, and the runtime must have that
+/// many to spare: without a free thread, it could not even deliver the cancel request that ends a call.
 pub const BLOCKING_CALLS_MAX: usize = 8_192;
 
 /// A statement remembers the results of its functions only after so many calls, because most make just a few.
@@ -62,7 +62,7 @@ pub struct Callee {
 /// How a routine is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallKind {
-    /// For one value.
+    /// As a function that returns one value.
     Value,
     /// For an array of rows of the [row type](Callee::row_type).
     Rows,
@@ -119,7 +119,7 @@ pub trait Interpreter: Send + Sync {
     ) -> BoxFuture<'a, Result<()>>;
 }
 
-/// What a statement needs in order to call routines.
+/// The state that a statement needs in order to call routines.
 #[derive(Clone)]
 pub struct Calls {
     /// The session's interpreter.
@@ -180,7 +180,7 @@ impl Calls {
         Entered(self.site.clone())
     }
 
-    /// What the statements of a callee need, or those that run as another role on behalf of this statement.
+    /// Returns the call state for the statements of a callee, or for those that run as another role on behalf of this statement.
     pub fn nested(&self, site: Arc<CallSite>, callee: Option<&Callee>) -> Calls {
         let is_trigger = callee.is_some_and(|it| it.kind == CallKind::Trigger);
         let triggers = self.site.trigger_depth.load(Ordering::Relaxed) + i32::from(is_trigger);
@@ -217,13 +217,13 @@ pub struct TransactionControl {
     session: mpsc::Sender<EndRequest>,
     /// The settings of the routines that are running.
     settings: Vec<Settings>,
-    /// Has a weak reference for each running block with handlers.
+    /// Each running block with exception handlers holds a weak reference to this value.
     subtransactions: Arc<()>,
 }
 
 /// A request to end the transaction and to begin the next one.
 pub struct EndRequest {
-    /// COMMIT, or else ROLLBACK.
+    /// True for COMMIT, false for ROLLBACK.
     pub commits: bool,
     /// Holds the transaction.
     pub host: Box<Host>,
@@ -255,7 +255,7 @@ impl TransactionControl {
         })
     }
 
-    /// Forbids ending the transaction while the result lives.
+    /// Forbids ending the transaction until the returned value is dropped.
     pub fn subtransaction(&self) -> std::sync::Weak<()> {
         Arc::downgrade(&self.subtransactions)
     }
@@ -351,7 +351,7 @@ impl Drop for OpenCalls {
     }
 }
 
-/// A statement whose transaction is with its site. It reads through a copy until this is dropped.
+/// A statement that has lent its transaction to its call site. It reads through a copy until this value is dropped.
 pub struct Loan<'l, 'a>(&'l mut StatementContext<'a>);
 
 impl<'a> std::ops::Deref for Loan<'_, 'a> {
@@ -545,7 +545,7 @@ impl<'a> StatementContext<'a> {
         self.calls.site.host.lock().is_some()
     }
 
-    /// Lets the routines write that are called while the result lives.
+    /// Lends the transaction to the call site, so that routines can write until the returned value is dropped.
     pub fn lend(&mut self) -> Loan<'_, 'a> {
         if let Some(host) = self.calls.site.host.lock().as_deref_mut() {
             let former = std::mem::replace(&mut host.txn, self.txn.reader());

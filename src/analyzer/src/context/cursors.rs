@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub struct Cursors {
     /// The open cursors by name.
     pub open: BTreeMap<String, OpenCursor>,
-    /// How many have ever been opened.
+    /// The number of cursors opened so far.
     pub opened: u64,
     /// How many of these got a generated name.
     pub unnamed: u64,
@@ -84,7 +84,7 @@ pub struct OpenCursor {
     pub scrolls: bool,
     /// Whether a FOR loop is reading it. It then outlives a COMMIT in the loop.
     pub is_of_loop: bool,
-    /// For the rows.
+    /// The memory reserved for the rows.
     pub memory: Reservation,
 }
 

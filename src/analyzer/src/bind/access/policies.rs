@@ -157,7 +157,7 @@ impl<'a> Analyzer<'a> {
             }
             let restrictive = policies.of(*command, Part::Using, false).into_iter().map(|one| vec![one]);
             for alternatives in restrictive.chain([permissive]) {
-                // A policy for ALL comes up for each command.
+                // A policy for ALL applies to each command, but is added only once.
                 let ids: Vec<u32> = alternatives.iter().map(|(policy, _)| policy.id).collect();
                 if done.contains(&ids) {
                     continue;

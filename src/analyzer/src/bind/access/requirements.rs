@@ -13,14 +13,14 @@ use quiver_pg_catalog::live_columns;
 use quiver_pg_catalog::privileges::{require_function, require_sequence_value, require_system_relation};
 use std::sync::Arc;
 
-/// What a statement needs in order to run. All binders of the statement share it.
+/// The privileges and policies that a statement depends on. All binders of the statement share them.
 #[derive(Debug, Default)]
 pub struct Requirements(Mutex<Recorded>);
 
 #[derive(Debug, Default)]
 struct Recorded {
     relations: Vec<RelationUse>,
-    /// Each with the role that needs it, unless that is the current one.
+    /// The other required privileges, each with the role that needs it (`None` for the current role).
     others: Vec<(Option<u32>, Need)>,
     /// The schemas that the statement names.
     schemas: Vec<u32>,

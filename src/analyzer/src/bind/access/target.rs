@@ -218,7 +218,7 @@ impl<'a> Analyzer<'a> {
         Ok(analyzer)
     }
 
-    /// The rows of the target with their places, and the relation that the statement calls `name`.
+    /// Returns the target's rows with their storage locations, and the relation that the statement calls `name`.
     pub(in crate::bind) fn target_rows(
         &mut self,
         target: &WriteTarget,
@@ -247,7 +247,7 @@ impl<'a> Analyzer<'a> {
         Ok((plan, at))
     }
 
-    /// The rows of a view with an INSTEAD OF trigger, in the shape of a table's. They have no places.
+    /// The rows of a view with an INSTEAD OF trigger, in the shape of a table's rows. They have no storage locations.
     fn rows_for_trigger(&mut self, view: &View, qualifier: &TableReference) -> Result<LogicalPlan> {
         let rows = self.view(view, &Locked::default())?.plan;
         let named =

@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// A condition that every row has to satisfy.
 #[derive(Debug)]
 pub struct PolicyCheck {
-    /// Over a row of the table.
+    /// The condition, over a row of the table.
     pub condition: Expr,
     /// The message for a row for which the condition is not true.
     pub message: String,
@@ -28,20 +28,20 @@ pub struct PolicyCheck {
 /// The checks of a statement. All lists are empty unless row-level security restricts the role.
 #[derive(Debug, Default)]
 pub struct PolicyChecks {
-    /// For the rows that an INSERT proposes.
+    /// The checks for the rows that an INSERT proposes.
     pub inserted: Vec<PolicyCheck>,
-    /// For the existing rows that ON CONFLICT or MERGE is about to update.
+    /// The checks for the existing rows that ON CONFLICT or MERGE is about to update.
     pub conflicting: Vec<PolicyCheck>,
-    /// For the new versions of updated rows.
+    /// The checks for the new versions of updated rows.
     pub updated: Vec<PolicyCheck>,
-    /// For the rows that MERGE is about to delete.
+    /// The checks for the rows that MERGE is about to delete.
     pub deleted: Vec<PolicyCheck>,
 }
 
-/// What an INSERT does to its table. Columns are given by their positions among the live ones.
+/// The columns and indexes that an INSERT uses. Columns are given by their positions among the live columns.
 #[derive(Debug)]
 pub struct Insertion<'a> {
-    /// The columns that it gives values for.
+    /// The columns for which the INSERT gives values.
     pub columns: &'a [usize],
     /// The indexes that ON CONFLICT names.
     pub arbiters: &'a [IndexId],
@@ -210,7 +210,7 @@ impl Checker<'_> {
             let permissive =
                 self.policies.of(command, part, true).into_iter().map(|(_, condition)| condition);
             for (name, alternatives) in std::iter::once((String::new(), permissive.collect())).chain(named) {
-                // A policy for ALL comes up for both commands.
+                // A policy for ALL applies to both commands, but is checked only once.
                 if done.contains(&alternatives) {
                     continue;
                 }

@@ -1,4 +1,4 @@
-//! References to columns and to whole rows: a name means what the innermost query level that has it says.
+//! Resolves references to columns and whole rows. A name resolves in the innermost query level that has it.
 
 use super::errors;
 use super::scope::{Item, Match, Reference, Relation, Scope, Source};
@@ -25,7 +25,7 @@ impl Analyzer<'_> {
         if distance == 0 { &self.scope } else { &self.outer[self.outer.len() - distance] }
     }
 
-    /// The column that a path names: `column`, `relation.column`, with a schema and a database perhaps.
+    /// Resolves a path to a column: `column` or `relation.column`, optionally with a schema and a database.
     pub(in crate::bind) fn column(&self, path: &[Ident]) -> Result<Expr> {
         if self.scope.clause == Clause::Default {
             let message = "cannot use column reference in DEFAULT expression";
@@ -59,7 +59,7 @@ impl Analyzer<'_> {
                 }
             }
         }
-        // A name that is no column's may be a relation's.
+        // A name that matches no column may name a relation.
         match self.relation(std::slice::from_ref(ident)) {
             Ok((distance, relation)) => self.whole_row(distance, relation),
             Err(_) => Err(errors::no_column(self.levels(), None, &name, ident)),
@@ -163,7 +163,7 @@ impl Analyzer<'_> {
         self.named_values(distance, &[Item::All(relation)])
     }
 
-    /// The names and values of the columns that `*` stands for among some of a level.
+    /// The names and values of the columns that `*` expands to, for the given items of a query level.
     pub(in crate::bind) fn named_values(
         &self,
         distance: usize,

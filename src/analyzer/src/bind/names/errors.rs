@@ -1,11 +1,11 @@
-//! What is wrong with a name, in PostgreSQL's words: with a hint at the name that was meant, where one is near.
+//! PostgreSQL's errors for names that do not resolve, with a hint if a similar name exists.
 
 use super::scope::{Relation, Scope};
 use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, SqlState};
 use quiver_parser::at_span;
 
-/// Columns further away than this many letters are none that was meant.
+/// The maximum edit distance at which a column is suggested.
 const DISTANCE_MAX: usize = 3;
 
 /// 42702.
@@ -27,7 +27,7 @@ pub(in crate::bind) fn other_database(path: &[Ident]) -> Error {
     Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
-/// 42P10: what a RIGHT or FULL JOIN forbids its right side.
+/// The error 42P10, for a reference from the right side of a RIGHT or FULL JOIN to its left side.
 pub(in crate::bind) fn barred(relation: &str, ident: &Ident) -> Error {
     let message = format!("invalid reference to FROM-clause entry for table \"{relation}\"");
     let error = Error::new(SqlState::INVALID_COLUMN_REFERENCE, message)
@@ -65,7 +65,7 @@ pub(in crate::bind) fn no_relation<'a>(
         "There is an entry for table \"{}\", but it cannot be referenced from this part of the query.",
         relation.label()
     ));
-    // Relations of the FROM clause that a subquery in it stands in.
+    // The relation belongs to the FROM clause that contains this subquery.
     match level > 0 && scope.visible.relations.is_empty() {
         true => error.with_hint("To reference that table, you must mark this subquery with LATERAL."),
         false => error,
@@ -126,7 +126,7 @@ struct Exact {
 /// Columns that may have been meant.
 struct Search {
     exact: Vec<Exact>,
-    /// One or two as near as each other; more are none.
+    /// One or two equally close matches. If there are more, none is suggested.
     near: Vec<String>,
 }
 
@@ -152,7 +152,7 @@ impl Search {
                         continue;
                     }
                     let letters = distance(column, name);
-                    // Half of another word is no match.
+                    // A name that differs in more than half of its letters is not a match.
                     if letters > name.len() / 2 || letters + penalty > nearest {
                         continue;
                     }
@@ -170,7 +170,7 @@ impl Search {
     }
 }
 
-/// How many letters must be added, left out or changed to make one word of another.
+/// The edit distance: how many letters must be inserted, deleted or replaced to turn one word into the other.
 fn distance(from: &str, to: &str) -> usize {
     let to: Vec<char> = to.chars().collect();
     let mut row: Vec<usize> = (0..=to.len()).collect();

@@ -6,12 +6,12 @@ use quiver_catalog::{Composite, Database, Sequence, Table, View};
 use quiver_parser::folded;
 use std::sync::Arc;
 
-/// A relation's name, taken apart.
+/// A relation's name, split into its parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelationName {
-    /// The schema, if it was said.
+    /// The schema, if the name is qualified.
     pub schema: Option<String>,
-    /// The name in it.
+    /// The name within the schema.
     pub name: String,
 }
 
@@ -24,7 +24,7 @@ impl std::fmt::Display for RelationName {
     }
 }
 
-/// Takes an object's name apart; 0A000 for another database.
+/// Splits an object's name into its parts. Raises 0A000 if it names another database.
 pub fn relation_name(name: &ObjectName, database: &str) -> Result<RelationName> {
     let parts: Option<Vec<String>> = name.0.iter().map(|part| part.as_ident().map(folded)).collect();
     let parts = parts.ok_or_else(|| Error::new(SqlState::SYNTAX_ERROR, format!("invalid name: {name}")))?;
@@ -92,7 +92,7 @@ pub(crate) fn find_sequence<'a>(
     found.filter(|_| schema_of(database, path, name).is_none())
 }
 
-/// 42P01, or 3F000 if not even the schema exists.
+/// The error 42P01, for a relation that does not exist.
 pub(crate) fn no_relation(_database: &Database, name: &RelationName) -> Error {
     Error::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
 }

@@ -1,4 +1,4 @@
-//! What names can mean at one query level: its relations with their columns, in the order of `*`.
+//! The scope of one query level: its relations and their columns, in the order of `*`.
 
 use super::relations::RelationName;
 use crate::bind::analyzer::AnalyzedQuery;
@@ -23,7 +23,7 @@ pub const XMAX_COLUMN: &str = "__quiver_xmax";
 /// Hidden column that is NULL only where an outer join has found no row of its relation.
 pub(in crate::bind) const PRESENT_COLUMN: &str = "__quiver_present";
 
-/// What a look-up finds.
+/// The result of a name lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::bind) enum Match<T> {
     None,
@@ -51,20 +51,20 @@ pub(in crate::bind) enum Source {
     System,
     /// A subquery, a WITH query or functions.
     Query,
-    /// A function of plain values: the relation's row is the value itself.
+    /// A function that returns scalar values. The relation's row is the value itself.
     Value,
 }
 
 /// A relation of a FROM clause.
 #[derive(Debug)]
 pub(in crate::bind) struct Relation {
-    /// What the statement calls it. A subquery without an alias cannot be named.
+    /// The relation's name in the statement. A subquery without an alias has none.
     pub name: Option<String>,
-    /// What the plan calls it.
+    /// The relation's name in the plan.
     pub qualifier: Option<TableReference>,
     /// The relation's columns as the plan has them.
     pub fields: Fields,
-    /// What the statement calls the first columns. The others are called as their fields.
+    /// The names of the first columns in the statement. The other columns have the names of their fields.
     pub names: Vec<String>,
     pub source: Source,
     /// The name that it is stored by, if it is a table, a view or a system relation.
@@ -172,7 +172,7 @@ impl Relation {
     }
 }
 
-/// One or more columns that a name without a relation can mean.
+/// One or more columns that an unqualified name can refer to.
 #[derive(Clone, Debug)]
 pub(in crate::bind) enum Item {
     /// All columns of a relation.
@@ -189,12 +189,12 @@ pub(in crate::bind) enum Reference {
     Merged(Box<(String, Expr, Option<u32>)>),
 }
 
-/// What a part of a statement sees of a FROM clause.
+/// The relations and columns of a FROM clause that are visible to a part of a statement.
 #[derive(Clone, Debug, Default)]
 pub(in crate::bind) struct Visible {
     /// Relations that may be named.
     pub relations: Vec<usize>,
-    /// Columns that may be named without one, in the order of `*`.
+    /// The columns that may be named without a relation, in the order of `*`.
     pub columns: Vec<Item>,
 }
 
@@ -214,7 +214,7 @@ impl Visible {
 pub(in crate::bind) struct Scope {
     /// All relations of its FROM clause that were read so far.
     pub relations: Vec<Relation>,
-    /// What the part that is being read sees of them.
+    /// The relations and columns that are visible to the part being analysed.
     pub visible: Visible,
     /// Relations that are visible but may not be used: the left side of a RIGHT or FULL JOIN, for its right side.
     pub barred: Vec<usize>,
@@ -236,7 +236,7 @@ pub(in crate::bind) struct Scope {
     pub locked_scans: Vec<LockedScan>,
     /// The relations whose rows it may read as whole values.
     pub whole_rows: WholeRows,
-    /// The collation under which the operands of the expression that is being read have met so far.
+    /// The combined collation of the operands analysed so far in the current expression.
     pub collation: Derivation,
 }
 
@@ -269,12 +269,12 @@ impl Default for Scope {
 }
 
 impl Scope {
-    /// What a name without a relation means.
+    /// Resolves an unqualified column name.
     pub(in crate::bind) fn column(&self, name: &str) -> Match<Reference> {
         self.matches(&self.visible.columns, name).map(|(_, reference)| reference).collect()
     }
 
-    /// The columns of a name among some, each with the position of its item.
+    /// The columns among `items` that have a name, each with the position of its item.
     pub(in crate::bind) fn matches<'a>(
         &'a self,
         items: &'a [Item],
@@ -291,7 +291,7 @@ impl Scope {
         })
     }
 
-    /// The columns that `*` stands for among some.
+    /// The columns that `*` expands to for `items`.
     pub(in crate::bind) fn listed(&self, items: &[Item]) -> Vec<Reference> {
         let mut all = Vec::new();
         for item in items {

@@ -1,4 +1,4 @@
-//! Names of types: those that everybody has, then those that statements made, along search_path.
+//! Resolves type names: built-in types first, then user-defined types along the search path.
 
 use super::relations::{RelationName, relation_name};
 use datafusion::sql::sqlparser::ast::{
@@ -13,7 +13,7 @@ use quiver_pg_catalog::live_columns;
 use quiver_types::oids;
 use std::sync::Arc;
 
-/// Finds types by what a statement calls them.
+/// Finds types by their names in a statement.
 #[derive(Clone, Debug)]
 pub struct TypeNames {
     database: Arc<Database>,
@@ -21,7 +21,7 @@ pub struct TypeNames {
 }
 
 impl TypeNames {
-    /// Of a session.
+    /// Creates a resolver for a session's database and search path.
     pub fn new(database: Arc<Database>, search_path: Vec<String>) -> TypeNames {
         TypeNames { database, search_path }
     }

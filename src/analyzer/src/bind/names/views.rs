@@ -1,4 +1,4 @@
-//! Views: their queries are kept as text with `*` spelled out, and analysed where they are used.
+//! Expands views. A view's query is stored as text with `*` expanded, and is analysed wherever the view is used.
 
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{columns, null, one_row, project};

@@ -1,5 +1,5 @@
-//! Casts as expressions: folded for literals, DataFusion's own where it means the same, a function with PostgreSQL's rules
-//! otherwise.
+//! Builds cast expressions. A cast of a literal is folded. Other casts use DataFusion's cast where it is equivalent, and
+//! otherwise a function with PostgreSQL's rules.
 
 use datafusion::common::ScalarValue;
 use datafusion::common::metadata::FieldMetadata;
@@ -15,10 +15,11 @@ use quiver_types::{
 };
 use std::sync::Arc;
 
-/// A literal that knows its SQL type even where Arrow's type does not say it, and that is not taken for an untyped one.
+/// Creates a typed literal. It records its SQL type where the Arrow type is ambiguous, and is never mistaken for an untyped
+/// literal.
 pub fn literal(value: ScalarValue, ty: &SqlType) -> Expr {
     let mut field = ty.field("", true);
-    // Digits have a precision of their own: what was cast to one says so.
+    // A plain numeric literal also has a precision, so a literal that was cast records its type explicitly.
     if matches!(ty, SqlType::Text | SqlType::Numeric(Some(_))) {
         field = field.with_metadata([(quiver_base::SQL_TYPE_KEY.to_owned(), ty.metadata())].into());
     }
@@ -26,7 +27,7 @@ pub fn literal(value: ScalarValue, ty: &SqlType) -> Expr {
     Expr::Literal(value, metadata)
 }
 
-/// A literal of one type as one of another.
+/// Casts a constant from one type to another.
 pub fn cast_scalar(
     value: &ScalarValue,
     from: &SqlType,
@@ -49,7 +50,7 @@ pub(crate) fn cast_expr(
 ) -> Result<Expr> {
     if from == to {
         return Ok(match expr {
-            // It may say how many digits of its seconds are kept.
+            // The target type may specify a precision for fractional seconds.
             Expr::Literal(value, Some(_)) if is_time(to) => literal(value, to),
             expr => expr,
         });
@@ -67,7 +68,7 @@ pub(crate) fn cast_expr(
     if !can_cast(from, to) {
         return Err(cannot_cast(from, to));
     }
-    // Of an untyped literal `now` is the time at which it is read; of a text, at which that is cast.
+    // In an untyped literal, `now` is the time at which the literal is read. In a text value, it is the time of the cast.
     let reads_clock = |value: &ScalarValue| {
         let text = value.try_as_str().flatten();
         *from != SqlType::Unknown && is_time(to) && text.is_some_and(names_time)
@@ -83,7 +84,7 @@ pub(crate) fn cast_expr(
         })?;
         return Ok(literal(cast, to));
     }
-    // The same strings. Comparisons and calls look through a label, so that an index of the column serves `name::text = 'a'`.
+    // The strings do not change. Comparisons and calls look through a label, so an index on the column serves `name::text = 'a'`.
     if matches!((&expr, from, to), (Expr::Column(_), SqlType::Varchar(_), SqlType::Text)) {
         return Ok(labelled(expr, to));
     }
@@ -109,14 +110,14 @@ fn with_dimensions_of(from: &SqlType, to: &SqlType) -> SqlType {
     }
 }
 
-/// The error of a literal that is no value of a type: it is about the literal, unless that only does not fit the type's modifier.
+/// Attributes a conversion error to the literal, unless the value fails only because of the type's modifier.
 pub fn about_literal(error: Error, text: &str, to: &SqlType, style: &CastStyle) -> Error {
     let (base, value) = (without_modifier(to), ScalarValue::Utf8(Some(text.to_owned())));
     let fits = || cast_scalar(&value, &SqlType::Unknown, &base, CastContext::Explicit, style).is_ok();
     if base != *to && fits() { error } else { error.about(Subject::Literal(text.to_owned())) }
 }
 
-/// Whether a text may hold a word for the time at which it is read.
+/// Whether a text may contain a word that depends on the current time, such as `now`.
 pub fn names_time(text: &str) -> bool {
     let is_time =
         |word: &str| ["now", "today", "tomorrow", "yesterday"].iter().any(|it| it.eq_ignore_ascii_case(word));
@@ -129,17 +130,17 @@ pub fn has_time_literal(body: &str) -> bool {
         && quiver_parser::plpgsql::strings(body).is_ok_and(|all| all.iter().any(|it| names_time(it)))
 }
 
-/// An array whose items say what they are, whatever made it.
+/// Labels the items of an array with their SQL type, regardless of the expression that produced the array.
 pub(in crate::bind) fn relabelled(expr: Expr, ty: &SqlType, style: &Arc<CastStyle>) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(PgCast::relabelling(ty, style), vec![expr]))
 }
 
-/// An expression of the engine's own, with the SQL type that its field does not say.
+/// Labels a DataFusion expression with the SQL type that its field does not record.
 pub(in crate::bind) fn labelled(expr: Expr, ty: &SqlType) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(label(ty), vec![expr]))
 }
 
-/// A varchar column without its cast to text, where it is used as text anyway; anything else as it is.
+/// Removes the cast to text from a varchar column that is used as text anyway. Other expressions are returned unchanged.
 pub(in crate::bind) fn without_text_label(expr: Expr) -> Expr {
     match expr {
         Expr::ScalarFunction(mut call)
@@ -151,7 +152,7 @@ pub(in crate::bind) fn without_text_label(expr: Expr) -> Expr {
     }
 }
 
-/// Whether Arrow's type alone does not tell this one, so that DataFusion's own nodes and functions lose it.
+/// Whether the Arrow type alone does not identify this SQL type, so that DataFusion's own nodes and functions lose it.
 pub(in crate::bind) fn is_untold(ty: &SqlType) -> bool {
     SqlType::from_arrow(&ty.arrow_type()).as_ref() != Some(ty)
 }
@@ -162,7 +163,7 @@ pub(crate) fn cannot_cast(from: &SqlType, to: &SqlType) -> Error {
     Error::new(SqlState::CANNOT_COERCE, format!("cannot cast type {from} to {to}"))
 }
 
-/// DataFusion's cast gives the same values, so that it may push it around and compare through it.
+/// Whether DataFusion's cast gives the same values, so that the optimiser may move it and compare through it.
 fn is_lossless(from: &SqlType, to: &SqlType) -> bool {
     use SqlType::*;
     match (from, to) {
@@ -173,7 +174,7 @@ fn is_lossless(from: &SqlType, to: &SqlType) -> bool {
     }
 }
 
-/// Whether a value of one type may stand where the other is stored, without being asked to.
+/// Whether a value of type `from` can be stored in a column of type `to` without an explicit cast.
 pub fn can_assign(from: &SqlType, to: &SqlType) -> bool {
     from == to || can_coerce(type_oid(from), type_oid(to), Reach::Assignment)
 }

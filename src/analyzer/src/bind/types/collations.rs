@@ -1,7 +1,7 @@
 //! The collation of an expression, derived by PostgreSQL's rules, and the forms in which values are ordered under it.
 //!
-//! A plan knows nothing of collations. Where a language decides an order, the operands are wrapped in a call that names the collation.
-//! Indexes, the bounds of segments and the bounds of partitions all go by bytes, and none of them is applied to such a call.
+//! Plans do not carry collations. Where a linguistic collation decides an order, the operands are wrapped in a call that names
+//! it. Indexes, segment bounds and partition bounds all use byte order, and none of them is applied to such a call.
 
 use super::casts::literal;
 use super::typing::Typing;
@@ -26,15 +26,15 @@ const COMPARE: &str = "collation_compare";
 /// The key in the metadata of a result column under which its collation stands.
 const METADATA_KEY: &str = "quiver.collation";
 
-/// The collation of an expression, and how it came by it.
+/// The collation of an expression, and how it was derived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Derivation {
     /// The database's collation, or none because the type has none.
     #[default]
     Default,
-    /// That of a column or a domain.
+    /// The collation of a column or a domain.
     Implicit(Collation),
-    /// That of a COLLATE clause.
+    /// The collation of a COLLATE clause.
     Explicit(Collation),
     /// Two different implicit collations have met. This is an error only if the value is ordered.
     Conflict(Collation, Collation),
@@ -45,17 +45,17 @@ pub(crate) enum Derivation {
 }
 
 impl Derivation {
-    /// Of a column or a domain that has stored this name.
+    /// The derivation for a column or a domain that stores this collation name.
     pub(in crate::bind) fn stored(name: Option<&str>) -> Derivation {
         name.and_then(Collation::stored).map_or(Derivation::Default, Derivation::Implicit)
     }
 
-    /// Of a column that [`Derivation::mark`] has seen.
+    /// The derivation for a column whose field was marked by [`Derivation::mark`].
     pub(in crate::bind) fn of_field(field: &Field) -> Derivation {
         Derivation::stored(collation_of_field(field))
     }
 
-    /// Of a row with these fields.
+    /// The derivation for a row with these fields.
     pub(in crate::bind) fn of_row(fields: impl IntoIterator<Item = Derivation>) -> Derivation {
         let fields: Arc<[Derivation]> = fields.into_iter().collect();
         if fields.iter().all(Derivation::is_default) {
@@ -69,7 +69,7 @@ impl Derivation {
         matches!(self, Derivation::Default)
     }
 
-    /// Of one field of a row.
+    /// The derivation for one field of a row.
     pub(in crate::bind) fn field(&self, at: usize) -> &Derivation {
         match self {
             Derivation::Fields(fields) if at < fields.len() => &fields[at],
@@ -77,7 +77,7 @@ impl Derivation {
         }
     }
 
-    /// Of a query's column as another query sees it, for which no COLLATE within counts as explicit.
+    /// The derivation for a query's column as an outer query sees it: an inner COLLATE no longer counts as explicit.
     pub(in crate::bind) fn seen_from_outside(&self) -> Derivation {
         match self {
             Derivation::Explicit(collation) if collation.is_default() => Derivation::Default,
@@ -90,7 +90,7 @@ impl Derivation {
         }
     }
 
-    /// The collation under which two operands meet; 42P21 if they have different explicit ones. In a definition that is stored already,
+    /// Combines the collations of two operands. Raises 42P21 if they have different explicit collations. In a stored definition
     /// the first one wins, because released versions accepted any collations.
     pub(in crate::bind) fn merge(self, other: Derivation, is_stored: bool) -> Result<Derivation> {
         use Derivation::{Conflict, Default, Explicit, Fields, Implicit, Unknown};
@@ -109,7 +109,7 @@ impl Derivation {
         })
     }
 
-    /// 42P21 for a conflict, where PostgreSQL refuses one even if no value is ever compared.
+    /// Raises 42P21 for a conflict. It is used where PostgreSQL refuses one even if no value is ever compared.
     pub(in crate::bind) fn check_conflict(&self) -> Result<()> {
         let Derivation::Conflict(a, b) = self else { return Ok(()) };
         Err(mismatch("implicit", a, b).with_hint(
@@ -240,7 +240,7 @@ pub(in crate::bind) fn keyed_like(other: &Expr, value: Expr) -> Expr {
 }
 
 impl Typing<'_> {
-    /// These rules for operands that meet under another collation.
+    /// Returns the same typing rules under another collation.
     pub(in crate::bind) fn collating<'c>(&'c self, collation: &'c Derivation) -> Typing<'c> {
         Typing { collation, ..*self }
     }

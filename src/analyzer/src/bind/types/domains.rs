@@ -1,4 +1,4 @@
-//! Domains: what a value has to fulfil to be of one. It is asked of the rows that are written, and of casts.
+//! Domain constraints, which are checked for written rows and for casts.
 
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::contains;
@@ -150,7 +150,7 @@ impl DomainChecks {
 struct Conditions {
     domain: Arc<Domain>,
     not_null: bool,
-    /// Of one column, which conditions call VALUE.
+    /// A schema with the single column that the conditions call VALUE.
     schema: SchemaRef,
     checks: Vec<Condition>,
     volatility: Volatility,

@@ -1,5 +1,5 @@
-//! Interval literals and casts that name fields: `INTERVAL '1 2' DAY TO HOUR`, `x::interval year`. The last field says what a number without a
-//! unit counts, and whatever is finer is dropped.
+//! Interval literals and casts that name fields: `INTERVAL '1 2' DAY TO HOUR`, `x::interval year`. The last field is the unit of
+//! a number that has none, and all finer fields are dropped.
 
 use super::typing::Typing;
 use crate::bind::build::untyped;
@@ -14,7 +14,7 @@ use quiver_types::decode::with_units;
 pub(in crate::bind) struct Fields {
     first: String,
     last: String,
-    /// The digits that seconds keep.
+    /// The number of fractional digits in the seconds.
     precision: Option<u64>,
 }
 
@@ -68,7 +68,8 @@ impl Fields {
         }
     }
 
-    /// `is_whole`: the value is a whole number of the last field, and has nothing to drop.
+    /// Drops the parts finer than the last field. `is_whole` means that the value is a whole number of that field, so there are
+    /// none.
     fn cut(&self, value: Expr, is_whole: bool, typing: &Typing<'_>) -> Result<Expr> {
         let digits = self.precision.filter(|_| !is_whole).map(|digits| digits.min(6) as u8);
         let interval = typing.cast(value, &SqlType::Interval(None).with_precision(digits))?;

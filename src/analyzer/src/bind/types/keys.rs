@@ -1,5 +1,5 @@
-//! Where values are compared, sorted or grouped whose stored form does not say which are equal (intervals, JSON, numerics): by their
-//! keys, or not at all.
+//! Comparison keys for types whose stored form does not decide equality (intervals, JSON, numerics). Such values are compared,
+//! sorted and grouped by their keys, or the operation is refused.
 
 use super::typing::Typing;
 use crate::bind::functions::vectors;
@@ -16,7 +16,7 @@ use quiver_parser::needs_label;
 use quiver_types::{is_vector_like, rounds_by_modifier, without_modifier};
 use std::sync::Arc;
 
-/// The value under its key; whatever else as it is.
+/// Returns the value that a key was computed from. Other expressions are returned unchanged.
 pub(in crate::bind) fn bare(expr: Expr) -> Expr {
     match (is_key(&expr), expr) {
         (true, Expr::ScalarFunction(mut function)) if function.args.len() == 1 => {
@@ -36,7 +36,7 @@ pub(in crate::bind) fn both(
     let (a, b) = types;
     let rows = |ty: &SqlType| matches!(ty, SqlType::Record(_));
     let alike = without_modifier(a) == without_modifier(b) || rows(a) && rows(b);
-    // Where equal values are stored alike, what is stored is compared: keys and joins can be looked up then.
+    // If equal values have the same stored form, that form is compared, so that key lookups and joins can use it.
     let is_stored_alike = !has_several_forms(a) && (a == b || !rounds_by_modifier(a));
     if !alike || is_stored_alike && matches!(operator, "=" | "<>" | "!=") || matches!(a, SqlType::Numeric(_))
     {
@@ -53,7 +53,7 @@ fn keyed(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
     Ok(if has_key(&ty) { key(&ty, expr.clone()).unwrap_or(expr) } else { expr })
 }
 
-/// What rows are sorted by.
+/// Replaces sort expressions with their comparison keys.
 pub(in crate::bind) fn sorted(order_by: Vec<Sort>, typing: &Typing<'_>) -> Result<Vec<Sort>> {
     order_by.into_iter().map(|sort| Ok(Sort { expr: keyed(sort.expr, typing)?, ..sort })).collect()
 }
@@ -79,8 +79,8 @@ fn is_interval(expr: &Expr, typing: &Typing<'_>) -> Result<bool> {
     }
 }
 
-/// The sum of integers smaller than bigint, which is a bigint, and of reals, which is a real: once DataFusion has widened them,
-/// only the function itself can say so.
+/// Returns Quiver's own `sum` for integers smaller than bigint (the result is a bigint) and for reals (the result is a real).
+/// Once DataFusion has widened the argument, only the function can record the result type.
 fn own_sum(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Arc<AggregateUDF>>> {
     Ok(match (name, args) {
         ("sum", [argument]) => match typing.of(argument)? {
@@ -94,7 +94,7 @@ fn own_sum(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Arc<
 
 /// Adapts an aggregate to values that are compared by a key: `min` and `max` order by that key, and `count(DISTINCT …)` counts keys.
 pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Typing<'_>) -> Result<Expr> {
-    // The keys of a DISTINCT must be its arguments themselves, where it is the engine that finds what is different.
+    // When DataFusion evaluates DISTINCT itself, the sort keys must be the aggregate's arguments.
     if !function.params.distinct || is_collected(function.func.name()) {
         function.params.order_by = sorted_in_group(function.params.order_by, typing)?;
     }
@@ -133,7 +133,7 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
         "count" if function.params.distinct && has_several_forms(&ty) => {
             function.params.args = vec![keyed(argument, typing)?];
         }
-        // Of each different vector the engine counts the memory of all that came with it.
+        // For each distinct vector, DataFusion would count the memory of the whole batch that it came in.
         "count" if function.params.distinct && is_vector_like(&ty) => {
             function.params.args = vec![vectors::sort_key(argument, typing)?];
         }
@@ -164,7 +164,7 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
     Ok(Expr::AggregateFunction(function))
 }
 
-/// A window function whose keys, and whose min and max of intervals, go by what is equal.
+/// Makes a window function's keys, and its min and max of intervals, compare by value instead of by stored form.
 pub(in crate::bind) fn in_window(
     mut function: WindowFunction,
     typing: &Typing<'_>,
@@ -225,7 +225,7 @@ pub(in crate::bind) fn with_one_zero(expr: Expr, typing: &Typing<'_>) -> Result<
     })
 }
 
-/// Whether the engine loses what a value's type is: blanks at the end and the like are none of its business.
+/// Whether DataFusion loses this SQL type, and with it rules such as the padding of `char(n)`.
 pub(in crate::bind) fn is_lost(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Bpchar(_)) || needs_label(ty)
 }
@@ -247,18 +247,18 @@ pub(in crate::bind) fn check_comparable(ty: &SqlType, operator: &str) -> Result<
     }
 }
 
-/// 42883 unless values of a type can be sorted.
+/// Raises 42883 unless values of a type can be sorted.
 pub(in crate::bind) fn check_order(ty: &SqlType) -> Result<()> {
     let hint = "Use an explicit ordering operator or modify the query.";
     check_comparable(ty, "an ordering operator").map_err(|error| error.with_hint(hint))
 }
 
-/// 42883 unless values of a type can be equal.
+/// Raises 42883 unless a type has an equality operator.
 pub(in crate::bind) fn check_equality(ty: &SqlType) -> Result<()> {
     check_comparable(ty, "an equality operator")
 }
 
-/// Whether the engine has groups by values of a type.
+/// Whether the engine can group by values of a type.
 pub(in crate::bind) fn can_group(ty: &SqlType) -> bool {
     match ty {
         SqlType::Json | SqlType::Interval(_) => false,

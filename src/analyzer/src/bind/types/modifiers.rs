@@ -1,6 +1,6 @@
-//! What clients are told of a result's columns beside their types. The modifier (`numeric(10,2)`, `varchar(5)`) of those that come
-//! from a column or a cast unchanged: what is computed has none, whatever the type that carries it here. And the table's column
-//! that each is, if it is one: drivers update rows through it.
+//! Derives the type modifier and the origin of each result column, for clients. A column has a modifier (`numeric(10,2)`,
+//! `varchar(5)`) only if it comes unchanged from a table column or a cast; a computed value has none, whichever type represents
+//! it internally. The origin is the table column, if there is one, which drivers use to update rows.
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
@@ -13,7 +13,7 @@ use quiver_functions::LABEL;
 use quiver_wire::backend::{COMPUTED, ORIGIN};
 use std::sync::Arc;
 
-/// A field of what is computed by an expression, marked unless it is a column or a cast.
+/// Marks a field as computed, unless its expression is a column or a cast.
 pub fn of_expression(field: Field, expr: &Expr) -> Field {
     let told = match expr.clone().unalias() {
         Expr::Column(_) | Expr::Cast(_) | Expr::Literal(..) => true,
@@ -28,7 +28,7 @@ pub fn of_expression(field: Field, expr: &Expr) -> Field {
     field.with_metadata(metadata)
 }
 
-/// The schema of a plan's result with marks on what is computed and on what is a column.
+/// Returns the result schema of a plan, with computed columns and table columns marked.
 pub(in crate::bind) fn marked(schema: SchemaRef, plan: &LogicalPlan) -> SchemaRef {
     let mark = |(index, field): (usize, &Arc<Field>)| {
         let mut metadata = field.metadata().clone();
@@ -44,7 +44,7 @@ pub(in crate::bind) fn marked(schema: SchemaRef, plan: &LogicalPlan) -> SchemaRe
     Arc::new(Schema::new(fields))
 }
 
-/// The table and the column of it that a column of a plan is.
+/// The table and the column that a column of a plan comes from.
 fn column_of(plan: &LogicalPlan, index: usize) -> Option<(u32, u16)> {
     match plan {
         LogicalPlan::Projection(node) => origin_of(node.expr.get(index)?, &node.input),
@@ -80,7 +80,7 @@ pub(in crate::bind) fn keeps(plan: &LogicalPlan, index: usize) -> bool {
     }
 }
 
-/// The input, and the column of it, that a column of a plan is passed on from.
+/// The input plan and the input column from which a column of a plan is passed through.
 fn passed(plan: &LogicalPlan, index: usize) -> Option<(&LogicalPlan, usize)> {
     match plan {
         LogicalPlan::Join(node) => Some(match index.checked_sub(node.left.schema().fields().len()) {
@@ -106,7 +106,7 @@ fn told(expr: &Expr, input: &LogicalPlan) -> bool {
         Expr::Alias(alias) => told(&alias.expr, input),
         Expr::Column(column) => input.schema().index_of_column(column).is_ok_and(|at| keeps(input, at)),
         Expr::Cast(_) => true,
-        // Digits alone are no numeric(p, s), though they are carried as one.
+        // A plain numeric literal is not a numeric(p, s), although it is represented as one.
         Expr::Literal(ScalarValue::Decimal128(..) | ScalarValue::Decimal256(..), metadata) => {
             metadata.as_ref().is_some_and(|metadata| metadata.inner().contains_key(SQL_TYPE_KEY))
         }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Debug, Default)]
 pub struct Params {
     types: Mutex<Vec<Option<SqlType>>>,
-    /// Those that were used without a type where any type would do.
+    /// The parameters that were used without a type in a place where any type would do.
     deferred: Mutex<Vec<String>>,
     /// The declared types, if the parameters stand for constants of the statement.
     constants: Option<Vec<Option<SqlType>>>,
@@ -19,7 +19,7 @@ pub struct Params {
 }
 
 impl Params {
-    /// With the types that a client gave.
+    /// Starts with the types that the client declared.
     pub fn new(declared: &[Option<SqlType>]) -> Params {
         Params { types: Mutex::new(declared.to_vec()), ..Params::default() }
     }
@@ -73,7 +73,7 @@ impl Params {
         }
     }
 
-    /// Types `$n` unless it has a type; returns what it has.
+    /// Gives `$n` a type unless it already has one, and returns its type.
     pub fn infer(&self, id: &str, ty: &SqlType) -> SqlType {
         let Some(index) = index(id) else { return ty.clone() };
         let mut types = self.types.lock();
@@ -102,7 +102,8 @@ impl Params {
         self.deferred.lock().push(id.to_owned());
     }
 
-    /// Makes text of the deferred parameters that no later use has typed. True if there were any: the plan lacks their uses then.
+    /// Gives the type text to deferred parameters that no later use has typed. Returns true if any were deferred, in which case
+    /// the plan lacks their uses.
     pub fn settle_deferred(&self) -> bool {
         let deferred = std::mem::take(&mut *self.deferred.lock());
         for id in &deferred {
@@ -111,7 +112,7 @@ impl Params {
         !deferred.is_empty()
     }
 
-    /// All types; 42P18 if one is unknown.
+    /// Returns all parameter types. Raises 42P18 if one is unknown.
     pub fn finish(&self) -> Result<Vec<SqlType>> {
         let types = self.types.lock();
         types

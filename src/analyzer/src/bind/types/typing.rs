@@ -1,4 +1,4 @@
-//! What an expression's SQL type is, and how untyped literals and parameters get one.
+//! Determines the SQL type of an expression, and gives types to untyped literals and parameters.
 
 use super::casts::{cast_expr, literal};
 use super::collations::Derivation;
@@ -34,11 +34,11 @@ pub(crate) struct Typing<'a> {
     pub schema: &'a dyn ExprSchema,
     /// The statement's parameters.
     pub params: &'a Params,
-    /// Text forms.
+    /// The settings for converting values to and from text.
     pub style: &'a Arc<CastStyle>,
-    /// Finds functions.
+    /// The binder, which looks up functions.
     pub binder: &'a Binder,
-    /// The collation under which the operands meet.
+    /// The combined collation of the operands.
     pub collation: &'a Derivation,
     /// Whether the expression is part of a definition that the catalog stores already.
     pub is_stored: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Typing<'a> {
 }
 
 impl Binder {
-    /// The rules of types over some columns.
+    /// Returns the typing rules over the columns of a schema.
     pub(in crate::bind) fn typing<'a>(&'a self, schema: &'a dyn ExprSchema) -> Typing<'a> {
         let collation = &Derivation::Default;
         Typing {
@@ -63,8 +63,8 @@ impl Binder {
 }
 
 impl Typing<'_> {
-    /// The SQL type; `Unknown` for untyped strings, NULL and parameters. Operators and functions take types of times without the
-    /// digits that they keep.
+    /// Returns the SQL type, or `Unknown` for untyped strings, NULL and parameters. Time types lose their precision, because
+    /// operators and functions take them without it.
     pub(crate) fn of(&self, expr: &Expr) -> Result<SqlType> {
         Ok(self.carried(expr)?.with_precision(None))
     }
@@ -90,7 +90,7 @@ impl Typing<'_> {
             | Expr::Exists(_)
             | Expr::InSubquery(_) => Ok(SqlType::Bool),
             Expr::Cast(Cast { field, .. }) => Ok(SqlType::of_field(field).unwrap_or(SqlType::Unknown)),
-            // Short cuts: DataFusion's way goes down the whole tree and prints it at each level.
+            // These are fast paths: DataFusion's type inference walks the whole tree and prints it at each level.
             Expr::ScalarFunction(call) => match fixed_type(&call.func) {
                 Some(ty) => Ok(ty.clone()),
                 None if call.func.name() == "coalesce" => self.of_choice(expr, self.all_of(&call.args)?),
@@ -115,7 +115,7 @@ impl Typing<'_> {
                 Operator::StringConcat => Ok(SqlType::Text),
                 _ => self.of_field(expr),
             },
-            // DataFusion's CASE does not say what its Arrow type stands for.
+            // DataFusion's CASE does not record the SQL type of its result.
             Expr::Case(case) => {
                 let results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
                 let types = results.map(|result| self.of(result)).collect::<Result<Vec<_>>>()?;
@@ -128,7 +128,7 @@ impl Typing<'_> {
         }
     }
 
-    /// Of one of several values. Before they are brought to one type the engine says that of the first.
+    /// The type of a choice among several values. Until they are unified, DataFusion reports the type of the first.
     fn of_choice(&self, expr: &Expr, types: Vec<SqlType>) -> Result<SqlType> {
         let is_untyped = |ty: &SqlType| *ty == SqlType::Unknown;
         let numbers = types.iter().all(|ty| is_number(ty) || is_untyped(ty));
@@ -136,10 +136,10 @@ impl Typing<'_> {
         if numbers && differ && !types.iter().all(is_untyped) {
             return Ok(types.into_iter().fold(SqlType::Unknown, wider));
         }
-        // An untyped literal takes the type of the others, and the engine has one for it.
+        // An untyped literal takes the type of the other values, although DataFusion gives it a type of its own.
         match types.iter().find(|ty| !is_untyped(ty)) {
             Some(known) if types.iter().any(is_untyped) => Ok(known.clone()),
-            // Nor does it say of these what they are.
+            // DataFusion does not record these SQL types either.
             Some(known) if is_lost_in_choice(known) && types.iter().all(|ty| ty == known) => {
                 Ok(known.clone())
             }
@@ -147,7 +147,7 @@ impl Typing<'_> {
         }
     }
 
-    /// Of a call that gives its first argument, or an item of it, if the engine does not say what that is.
+    /// The type of a call that returns its first argument or an item of it, if DataFusion does not record that type.
     fn of_first(&self, call: &ScalarFunction) -> Result<Option<SqlType>> {
         let Some(first) = call.args.first() else { return Ok(None) };
         let ty = match (call.func.name(), self.of(first)?) {
@@ -158,7 +158,7 @@ impl Typing<'_> {
         Ok(Some(ty).filter(is_lost_in_choice))
     }
 
-    /// Of an array of these. The engine says only what carries them.
+    /// The type of an array of these items. DataFusion reports only the Arrow type.
     fn of_items(&self, expr: &Expr, items: &[Expr]) -> Result<SqlType> {
         let types = self.all_of(items)?;
         match types.into_iter().find(|ty| *ty != SqlType::Unknown) {
@@ -279,7 +279,7 @@ impl Typing<'_> {
         exprs.iter().map(|expr| self.of(expr)).collect()
     }
 
-    /// An operand that `construct` wants to be a boolean; 42804.
+    /// Coerces an operand of `construct` to boolean, or raises 42804.
     pub(crate) fn boolean(&self, expr: Expr, construct: &str) -> Result<Expr> {
         let expr = self.adapt(expr, &SqlType::Bool)?;
         match without_modifier(&self.of(&expr)?) {
@@ -291,7 +291,7 @@ impl Typing<'_> {
         }
     }
 
-    /// Blanks at the end of a `char(n)` mean nothing to operators: it becomes text, which has none.
+    /// Converts `char(n)` to text, which removes the trailing blanks that operators must ignore.
     pub(crate) fn without_padding(&self, expr: Expr, ty: SqlType) -> Result<(Expr, SqlType)> {
         match ty {
             SqlType::Bpchar(_) => Ok((self.cast(expr, &SqlType::Text)?, SqlType::Text)),
@@ -315,7 +315,7 @@ impl Typing<'_> {
         Ok((value, pattern, ignores_case))
     }
 
-    /// `char` of any length without its blanks, for rows to be told apart by: of different lengths equal ones differ in nothing else.
+    /// Removes the trailing blanks from `char` without a length, so that equal values are identical when rows are compared.
     pub(crate) fn in_one_form(&self, expr: Expr) -> Result<Expr> {
         match self.of(&expr) {
             Ok(ty @ SqlType::Bpchar(None)) => self.cast(self.cast(expr, &SqlType::Text)?, &ty),
@@ -324,7 +324,7 @@ impl Typing<'_> {
     }
 }
 
-/// What an untyped operand becomes beside an operand of type `ty`.
+/// The type that an untyped operand takes when the other operand has type `ty`.
 pub(crate) fn operand_type(ty: &SqlType) -> SqlType {
     match ty {
         SqlType::Varchar(_) | SqlType::Char => SqlType::Text,
@@ -373,7 +373,7 @@ pub fn fixed_size(value: ScalarValue, dim: u16) -> Result<ScalarValue> {
 /// Whether PostgreSQL has such an operator for two types.
 pub(in crate::bind) fn comparable(operator: &str, a: &SqlType, b: &SqlType) -> bool {
     let (a, b) = (without_modifier(a), without_modifier(b));
-    // What reads system catalogs may compare a list of theirs with an array.
+    // Queries on the system catalogs may compare an `int2vector` or an `oidvector` with an array.
     let list = |ty: &SqlType| matches!(ty, SqlType::Int2Vector | SqlType::OidVector);
     if list(&a) || list(&b) {
         return true;
@@ -381,7 +381,7 @@ pub(in crate::bind) fn comparable(operator: &str, a: &SqlType, b: &SqlType) -> b
     matches!(chosen_operator(operator, &[type_oid(&a), type_oid(&b)]), None | Some(Choice::One(_)))
 }
 
-/// 42883 with PostgreSQL's hint, or 0A000 if PostgreSQL has such an operator.
+/// The error 42883 with PostgreSQL's hint, or 0A000 if PostgreSQL has such an operator.
 pub(crate) fn no_operator(operator: &str, a: &SqlType, b: &SqlType) -> Error {
     let (a, b) = (without_modifier(a), without_modifier(b));
     if matches!(chosen_operator(operator, &[type_oid(&a), type_oid(&b)]), Some(Choice::One(_))) {
