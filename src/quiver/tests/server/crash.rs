@@ -1,4 +1,5 @@
-//! `kill -9` at random moments: what was acknowledged is there after the restart, and nothing is half there.
+//! Kills the server with `kill -9` at random moments. After the restart, every acknowledged transaction must be present, and
+//! no transaction may be partly applied.
 
 use crate::support::{TestServer, kills, rows, seed, until, value};
 use rand::rngs::StdRng;
@@ -12,16 +13,16 @@ use tokio_postgres::Client;
 const OPTIONS: [(&str, &str); 1] = [("--memtable-size", "64kB")];
 const WRITERS: i64 = 3;
 
-/// What the writers know. A transaction is `rows_of_transaction` rows that share its number.
+/// The transactions that the writers have sent, by number. Each consists of `rows_of_transaction` rows that share its number.
 #[derive(Default)]
 struct Known {
     /// Acknowledged inserts.
     acknowledged: BTreeSet<i64>,
-    /// Sent, outcome unknown.
+    /// Inserts that were sent, whether or not they were acknowledged.
     attempted: BTreeSet<i64>,
     /// Acknowledged deletes.
     deleted: BTreeSet<i64>,
-    /// Sent deletes, outcome unknown.
+    /// Deletes that were sent, whether or not they were acknowledged.
     maybe_deleted: BTreeSet<i64>,
 }
 
@@ -78,7 +79,7 @@ async fn insert(client: &Client, transaction: i64, random: &mut StdRng) -> Resul
     }
 }
 
-/// Compares what is there with what is known; whatever was in doubt is settled by it.
+/// Checks the table against `known`, then updates `known` from the table, which resolves the transactions that were in doubt.
 async fn check(client: &Client, known: &mut Known) {
     let mut there: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
     for row in rows(client, "SELECT txn, id, body, embedding FROM t ORDER BY id").await {

@@ -1,4 +1,5 @@
-//! The extended protocol message by message: order, suspended portals, recovery at Sync, COPY, what is refused.
+//! Tests the extended query protocol message by message: message order, suspended portals, recovery at Sync, COPY, and the
+//! rejection of invalid messages.
 
 use crate::support::raw::{self, Raw, session};
 use crate::support::{PATIENCE, TestServer, until};
@@ -6,12 +7,12 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Texts, each with its NUL.
+/// Encodes strings, each with a terminating NUL.
 fn texts(texts: &[&str]) -> Vec<u8> {
     texts.iter().flat_map(|text| [text.as_bytes(), &[0]].concat()).collect()
 }
 
-/// P with declared parameter types.
+/// Sends a Parse message with declared parameter types.
 async fn parse(session: &mut Raw<TcpStream>, name: &str, sql: &str, types: &[u32]) {
     let mut body = texts(&[name, sql]);
     body.extend_from_slice(&(types.len() as u16).to_be_bytes());
@@ -19,7 +20,7 @@ async fn parse(session: &mut Raw<TcpStream>, name: &str, sql: &str, types: &[u32
     session.send(b'P', &body).await;
 }
 
-/// B of text parameters, the result in `format`.
+/// Sends a Bind message with parameters in text format, and requests the result in `format`.
 async fn bind(session: &mut Raw<TcpStream>, portal: &str, statement: &str, values: &[&str], format: u16) {
     let mut body = texts(&[portal, statement]);
     body.extend_from_slice(&0_u16.to_be_bytes());
@@ -41,7 +42,8 @@ async fn query(session: &mut Raw<TcpStream>, sql: &str) {
     session.send(b'Q', &texts(&[sql])).await;
 }
 
-/// The types of the messages up to ReadyForQuery, its status behind, and what an error said; settings are left out.
+/// Reads up to ReadyForQuery and returns the message types, followed by the transaction status. An error is shown with its
+/// SQLSTATE, and CommandComplete with its tag. ParameterStatus messages are omitted.
 async fn until_ready(session: &mut Raw<TcpStream>) -> String {
     let mut seen = String::new();
     loop {
@@ -68,7 +70,7 @@ async fn until_ready(session: &mut Raw<TcpStream>) -> String {
 async fn describe_before_bind_and_declared_types_first() {
     let server = TestServer::start();
     let mut session = session(&server).await;
-    // int8 is declared, the second is inferred from the column it is compared with.
+    // The first parameter is declared as int8. The type of the second is inferred from the column it is compared with.
     parse(&mut session, "s", "SELECT $1, i FROM (VALUES (1::smallint)) v (i) WHERE i = $2", &[20]).await;
     session.send(b'D', b"Ss\0").await;
     session.send(b'H', b"").await;
@@ -86,7 +88,7 @@ async fn describe_before_bind_and_declared_types_first() {
     let row = session.find(b'D').await;
     assert_eq!(row, [&[0, 2][..], &[0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 7], &[0, 0, 0, 2, 0, 1]].concat());
     assert_eq!(until_ready(&mut session).await, "C(SELECT 1)ZI");
-    // A portal of an implicit transaction is gone after Sync; closing what is not there is no error.
+    // Sync destroys the portals of an implicit transaction. Closing a portal that does not exist is not an error.
     session.send(b'C', b"Pnowhere\0").await;
     session.send(b'D', b"P\0").await;
     session.send(b'S', b"").await;
@@ -117,7 +119,7 @@ async fn after_an_error_everything_up_to_sync_is_skipped() {
     let mut session = session(&server).await;
     query(&mut session, "CREATE TABLE t (id int PRIMARY KEY)").await;
     until_ready(&mut session).await;
-    // One implicit transaction up to Sync: the first row goes with the second one's error.
+    // Everything up to Sync is one implicit transaction, so the error in the second row rolls back the first.
     for value in ["1", "x", "2"] {
         parse(&mut session, "", "INSERT INTO t VALUES ($1)", &[]).await;
         bind(&mut session, "", "", &[value], 0).await;
@@ -127,7 +129,7 @@ async fn after_an_error_everything_up_to_sync_is_skipped() {
     assert_eq!(until_ready(&mut session).await, "12C(INSERT 0 1)1E(22P02)ZI");
     query(&mut session, "SELECT * FROM t").await;
     assert_eq!(until_ready(&mut session).await, "TC(SELECT 0)ZI");
-    // In a block the transaction stays, failed.
+    // After an error in a transaction block, the transaction stays open in the failed state.
     query(&mut session, "BEGIN").await;
     assert_eq!(until_ready(&mut session).await, "C(BEGIN)ZT");
     parse(&mut session, "", "SELECT 1 / 0", &[]).await;
@@ -179,13 +181,13 @@ async fn copy_in_blocks_pipelines_and_with_a_change_of_mind() {
     assert_eq!(until_ready(&mut session).await, "C(COPY 2)ZT");
     query(&mut session, "COPY t TO STDOUT; COMMIT").await;
     assert_eq!(until_ready(&mut session).await, "HddcC(COPY 2)C(COMMIT)ZI");
-    // The client gives up: nothing of it stays.
+    // If the client sends CopyFail, none of its rows are stored.
     query(&mut session, "COPY t FROM STDIN").await;
     session.find(b'G').await;
     session.send(b'd', b"3\tx\n").await;
     session.send(b'f', b"changed my mind\0").await;
     assert_eq!(until_ready(&mut session).await, "E(57014)ZI");
-    // In the extended protocol, with Sync sent ahead of the data's end.
+    // COPY also works in the extended protocol, where Sync follows the end of the data.
     parse(&mut session, "", "COPY t FROM STDIN (FORMAT csv)", &[]).await;
     bind(&mut session, "", "", &[], 0).await;
     execute(&mut session, "", 0).await;
@@ -195,7 +197,7 @@ async fn copy_in_blocks_pipelines_and_with_a_change_of_mind() {
     session.send(b'c', b"").await;
     session.send(b'S', b"").await;
     assert_eq!(until_ready(&mut session).await, "C(COPY 1)ZI");
-    // What cannot be read ends it; the data that is still on its way is skipped.
+    // A row that cannot be parsed ends the COPY, and the data that is still in transit is skipped.
     query(&mut session, "COPY t FROM STDIN").await;
     session.find(b'G').await;
     session.send(b'd', b"x\ty\n").await;
@@ -207,7 +209,7 @@ async fn copy_in_blocks_pipelines_and_with_a_change_of_mind() {
     assert_eq!(until_ready(&mut session).await, "C(SELECT 1)ZI");
 }
 
-/// As PostgreSQL 16 has it: the end mark may be missing, a tuple may not be cut.
+/// As in PostgreSQL 16, the trailer may be missing, but a tuple must not be truncated.
 #[tokio::test]
 async fn binary_copy_ends_at_the_border_of_a_tuple() {
     let server = TestServer::start();
@@ -231,7 +233,7 @@ async fn binary_copy_ends_at_the_border_of_a_tuple() {
         (Vec::new(), "E(22P04)ZI"),
     ];
     for (data, expected) in cases {
-        // All at once, and byte by byte.
+        // Send the data in one message, and then one byte per message.
         for step in [usize::MAX, 1] {
             query(&mut session, "COPY t FROM STDIN (FORMAT binary)").await;
             session.find(b'G').await;
@@ -276,7 +278,7 @@ async fn what_makes_no_sense_is_refused_and_the_session_goes_on() {
     assert!(String::from_utf8_lossy(&error).contains("08P01"), "an unknown message ends the connection");
 }
 
-/// One of them has the plan that the statement keeps; neither sees the other's parameter.
+/// One portal uses the statement's cached plan. Neither may see the other's parameter.
 #[tokio::test]
 async fn two_portals_of_a_statement_run_side_by_side() {
     let server = TestServer::start();
@@ -299,7 +301,7 @@ async fn two_portals_of_a_statement_run_side_by_side() {
     assert!(found.into_iter().eq(1..=40_000));
 }
 
-/// The body of /metrics.
+/// Fetches `/metrics` and returns the HTTP response.
 async fn metrics(server: &TestServer) -> String {
     let mut http = TcpStream::connect(server.http()).await.expect("connected");
     http.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.expect("sent");
@@ -314,10 +316,10 @@ async fn polls(server: &TestServer) -> u64 {
     line.expect("a counter").parse().expect("a number")
 }
 
-/// Short messages of a lone session, until its socket is polled.
+/// Sends short messages on the only active session until the server busy-polls its socket.
 async fn until_polled(server: &TestServer, session: &mut Raw<TcpStream>) {
     let (before, begun) = (polls(server).await, Instant::now());
-    // One processor cannot poll and answer.
+    // The server does not poll if it has only one CPU.
     let can = std::thread::available_parallelism().is_ok_and(|processors| processors.get() > 1);
     while can && polls(server).await == before {
         for _ in 0..200 {
@@ -335,7 +337,7 @@ async fn a_socket_that_is_polled_misses_nothing() {
     query(&mut session, "SET quiver.busy_poll_us = 1000").await;
     until_ready(&mut session).await;
     until_polled(&server, &mut session).await;
-    // In two pieces, the second of which comes while the socket is polled or much later.
+    // Send a message in two parts. The second arrives either while the socket is polled or long afterwards.
     let text = texts(&["SELECT 2"]);
     let message = [&b"Q"[..], &(text.len() as u32 + 4).to_be_bytes(), &text].concat();
     for turn in 0..40 {
@@ -345,18 +347,18 @@ async fn a_socket_that_is_polled_misses_nothing() {
         session.stream.write_all(second).await.expect("sent");
         assert_eq!(until_ready(&mut session).await, "TDC(SELECT 1)ZI");
     }
-    // Longer than what is taken at once.
+    // Send messages that are about as long as one non-blocking read (4 kB), or longer.
     for bytes in [4_080, 4_096, 5_000, 300_000] {
         until_polled(&server, &mut session).await;
         query(&mut session, &format!("SELECT length('{}')", "x".repeat(bytes))).await;
         assert_eq!(session.find(b'D').await[6..], *bytes.to_string().as_bytes());
         session.find(b'Z').await;
     }
-    // After a rest.
+    // Send a query after the session has been idle.
     tokio::time::sleep(Duration::from_millis(50)).await;
     query(&mut session, "SELECT 2").await;
     assert_eq!(until_ready(&mut session).await, "TDC(SELECT 1)ZI");
-    // Two that talk at once are both answered.
+    // Two sessions that send queries concurrently both get their responses.
     let mut other = raw::session(&server).await;
     for _ in 0..300 {
         query(&mut session, "SELECT 2").await;
@@ -378,7 +380,7 @@ async fn a_session_that_is_polled_can_be_ended() {
     let pid = String::from_utf8(session.find(b'D').await[6..].to_vec()).expect("a pid");
     session.find(b'Z').await;
     let ended = tokio::spawn(async move {
-        // It goes on asking until it is told.
+        // Keep sending queries until the server reports an error.
         loop {
             query(&mut session, "SELECT 1").await;
             loop {
@@ -393,7 +395,7 @@ async fn a_session_that_is_polled_can_be_ended() {
     client.batch_execute(&format!("SELECT pg_terminate_backend({pid})")).await.expect("it is there");
     let error = tokio::time::timeout(PATIENCE, ended).await.expect("in time").expect("an error");
     assert!(error.contains("57P01"), "{error}");
-    // The end of a connection is seen where its socket is polled: its place is free again.
+    // The server notices a closed connection while it polls the socket, and frees the connection slot.
     let mut session = raw::session(&server).await;
     until_polled(&server, &mut session).await;
     drop(session);

@@ -1,24 +1,24 @@
-//! Segments in an S3 bucket: written, searched, and found again by a server that starts over.
+//! Tests segments in an S3 bucket: writing them, searching them, and finding them again after a restart.
 
 use crate::support::s3::S3Server;
 use crate::support::{PATIENCE, TestServer, rows, until, value};
 use std::path::Path;
 
-/// Options of a server whose segments are small and in the bucket.
+/// The options for a server that writes small segments to the bucket.
 fn options<'a>(endpoint: &'a str, url: &'a str) -> Vec<(&'a str, &'a str)> {
     let mut options = S3Server::options(endpoint, url).to_vec();
     options.push(("--memtable-size", "256kB"));
     options
 }
 
-/// Counts the objects in a folder, apart from the history records and the checkpoints, which come and go.
+/// Counts the objects below a directory. History records and checkpoints are excluded, because their number varies.
 fn files_below(folder: &Path) -> usize {
     let entries = std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
     let entries = entries.filter(|path| !path.ends_with("history") && !path.ends_with("recovery"));
     entries.map(|path| if path.is_dir() { files_below(&path) } else { 1 }).sum()
 }
 
-/// The searches whose answers must be the same before and after.
+/// Runs the queries whose results must be the same before and after a restart.
 async fn answers(client: &tokio_postgres::Client) -> Vec<Vec<Vec<Option<String>>>> {
     let queries = [
         "SELECT count(*), sum(id), count(DISTINCT body) FROM t",
@@ -78,7 +78,7 @@ async fn rows_and_indexes_live_in_the_bucket() {
     assert_eq!(value(&server.connect().await, "SELECT body FROM t WHERE id = 20000").await, "late");
 }
 
-/// What the search in a plan did, by EXPLAIN ANALYZE.
+/// Runs a search under EXPLAIN ANALYZE and returns the counter `name` of its `VectorTopK` node.
 async fn counted(client: &tokio_postgres::Client, name: &str, search: &str) -> u64 {
     let plan = rows(client, &format!("EXPLAIN ANALYZE VERBOSE {search}")).await;
     let line = plan.iter().filter_map(|row| row[0].as_deref()).find(|line| line.contains("VectorTopK"));
@@ -166,7 +166,7 @@ fn of_two_first_starts_at_once_one_gets_the_prefix() {
     }
 }
 
-/// Stores write some characters of a key in their own way.
+/// Object stores escape some characters of a key in their own way.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_dropped_goes_from_a_prefix_of_any_characters() {
     let buckets = tempfile::tempdir().expect("temp dir");
@@ -211,7 +211,7 @@ async fn work_goes_on_when_a_busy_store_has_recovered() {
         client.batch_execute("VACUUM FULL t").await.expect(trouble);
     }
     assert_eq!(value(&client, "SELECT count(*) FROM t").await, "1715");
-    // A server that is to stop does not wait for the store.
+    // A server that is shutting down does not wait for the object store.
     client.batch_execute("INSERT INTO t SELECT generate_series(3001, 5000)").await.expect("inserted");
     s3.tell("refuse 600000");
     tokio::time::sleep(std::time::Duration::from_millis(1500)).await;

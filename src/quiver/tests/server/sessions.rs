@@ -1,4 +1,4 @@
-//! Sessions that get in each other's way: pgbench, deadlocks, advisory locks, time limits.
+//! Tests sessions that contend with each other: pgbench, deadlocks, advisory locks and timeouts.
 
 use crate::support::{PATIENCE, TestServer, raw, rows, until, value};
 use futures::SinkExt;
@@ -113,7 +113,7 @@ async fn advisory_locks_are_waited_for_shown_and_freed_with_their_session() {
     assert_eq!(shown, [holder_pid.to_string(), "t".into(), waiter_pid.to_string(), "f".into()]);
     drop(holder);
     tokio::time::timeout(PATIENCE, wait).await.expect("freed").expect("taken");
-    // Another database has locks of its own.
+    // Each database has its own advisory locks.
     let mut config = tokio_postgres::Config::new();
     config.host("127.0.0.1").port(server.address().port()).user("quiver").dbname("postgres");
     let (other, connection) = config.connect(tokio_postgres::NoTls).await.expect("connected");
@@ -127,7 +127,7 @@ async fn waits_end_at_a_cancel_and_at_time_limits() {
     let server = TestServer::start();
     let (holder, waiter) = (server.connect().await, server.connect().await);
     holder.batch_execute("SELECT pg_advisory_lock(1)").await.expect("taken");
-    // Prepared once and run again: what stops it belongs to the run.
+    // Each statement is prepared once and run twice, because a cancellation must apply to one execution only.
     for statement in ["SELECT pg_advisory_lock(1)", "SELECT pg_sleep(3600)"] {
         let prepared = waiter.prepare(statement).await.expect("prepared");
         for _ in 0..2 {
@@ -139,7 +139,8 @@ async fn waits_end_at_a_cancel_and_at_time_limits() {
             assert_eq!(state(&error), "57014");
         }
     }
-    // Often, as the clock and who waits see the end in either order; a wait that goes on would keep the session's locks.
+    // Repeat many times, because the timer and the waiting statement can notice the deadline in either order. A wait that
+    // continued would keep the session's locks.
     waiter.batch_execute("SET statement_timeout = 30").await.expect("set");
     for statement in ["SELECT pg_advisory_lock(1)", "SELECT pg_sleep(3600)"].repeat(30) {
         let run = tokio::time::timeout(PATIENCE, waiter.batch_execute(statement));
@@ -149,7 +150,7 @@ async fn waits_end_at_a_cancel_and_at_time_limits() {
             Some("canceling statement due to statement timeout")
         );
     }
-    // The cancel may come between two steps of the statement, when nothing of it runs in the session's own task.
+    // A cancel request may arrive between two steps of the statement, when no part of it is running in the session's own task.
     until("the timeout is lifted", async || waiter.batch_execute("SET statement_timeout = 0").await.is_ok())
         .await;
     for _ in 0..100 {
@@ -160,7 +161,7 @@ async fn waits_end_at_a_cancel_and_at_time_limits() {
     waiter.batch_execute("SET lock_timeout = 100").await.expect("set");
     let error = waiter.batch_execute("SELECT pg_advisory_lock(1)").await.expect_err("too long");
     assert_eq!(state(&error), "55P03");
-    // An idle session, in a transaction and not.
+    // Idle sessions time out, both inside and outside a transaction.
     for (limit, begin, expected) in [
         ("idle_in_transaction_session_timeout", "BEGIN", "25P03"),
         ("idle_session_timeout", "SELECT 1", "57P05"),
@@ -173,7 +174,7 @@ async fn waits_end_at_a_cancel_and_at_time_limits() {
     }
 }
 
-/// What statements do that waited for DDL: bound anew, they see the table as it is then.
+/// A statement that waited for DDL is bound again, so it sees the table's new definition.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
     let server = TestServer::start();
@@ -211,14 +212,15 @@ async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
     sink.send(bytes::Bytes::from_static(b"1\ta\tb\t6\n")).await.expect("sent");
     sink.as_mut().finish().await.expect("copied");
     assert_eq!(value(&writer, "SELECT k FROM t").await, "6");
-    // What held the lock wrote rows and nothing else.
+    // The transaction that held the lock only wrote rows, and did not change the table's definition.
     ddl.batch_execute("BEGIN; LOCK t IN EXCLUSIVE MODE").await.expect("locked");
     ddl.batch_execute("INSERT INTO t (id, k) VALUES (2, 6)").await.expect("written");
     let mut wait = Box::pin(writer.execute("UPDATE t SET k = 7 WHERE k = 6", &[]));
     until_blocked(&server, &mut wait).await;
     ddl.batch_execute("COMMIT").await.expect("committed");
     assert_eq!(wait.await.expect("changed"), 2);
-    // A snapshot that stays: an index changes nothing, rows that were moved may not be seen.
+    // Under REPEATABLE READ the snapshot stays the same. A new index does not affect the writer, but TRUNCATE causes a
+    // serialization failure.
     for (change, state_then) in [("CREATE INDEX ON t (k)", None), ("TRUNCATE t", Some("40001"))] {
         writer.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t").await.expect("begun");
         ddl.batch_execute(&format!("BEGIN; {change}")).await.expect(change);
@@ -268,13 +270,13 @@ async fn an_update_waits_for_the_row_and_sees_what_became_of_it() {
     one.batch_execute("COMMIT").await.expect("committed");
     wait.await.expect("changed");
     assert_eq!(value(&one, "SELECT n FROM t WHERE id = 1").await, "20");
-    // It no longer qualifies after the wait.
+    // The row no longer matches the WHERE clause after the wait.
     one.batch_execute("BEGIN; UPDATE t SET n = 100 WHERE id = 1").await.expect("changed");
     let mut wait = Box::pin(two.execute("UPDATE t SET n = 0 WHERE n = 20", &[]));
     until_blocked(&server, &mut wait).await;
     one.batch_execute("COMMIT").await.expect("committed");
     assert_eq!(wait.await.expect("run"), 0);
-    // First committer wins.
+    // Under REPEATABLE READ, the first transaction to commit wins.
     two.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t").await.expect("begun");
     one.batch_execute("BEGIN; UPDATE t SET n = 5 WHERE id = 1").await.expect("changed");
     let mut wait = Box::pin(two.batch_execute("UPDATE t SET n = 6 WHERE id = 1"));

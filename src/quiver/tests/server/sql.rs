@@ -1,4 +1,4 @@
-//! Runs every `tests/sql/**/*.slt` over the wire, each file on a database folder of its own.
+//! Runs every `tests/sql/**/*.slt` file over the wire protocol, each with its own data directory.
 
 use crate::support::topology::Topology;
 use crate::support::{CHECKOUT, sized, try_connect};
@@ -7,10 +7,10 @@ use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, MakeConnection, Record,
 use std::path::{Path, PathBuf};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-/// A file keeps one core busy, and all files together take longer than the other tests of this binary.
+/// How many files run concurrently. Each keeps one CPU busy, and together they take longer than this binary's other tests.
 const FILES_AT_ONCE: usize = 2;
 
-/// A connection as sqllogictest sees it: results as text.
+/// Adapts a connection for sqllogictest, which compares results as text.
 struct Wire {
     client: Client,
 }
@@ -90,7 +90,7 @@ fn files(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// `SLT=dml cargo test --test server sql::` runs the files whose path has that text in it.
+/// Returns the files to run. `SLT=dml cargo test --test server sql::` selects those whose path contains `dml`.
 fn chosen_files() -> Vec<PathBuf> {
     let mut found = Vec::new();
     files(&Path::new(CHECKOUT).join("tests/sql"), &mut found);
@@ -102,7 +102,7 @@ fn chosen_files() -> Vec<PathBuf> {
     found
 }
 
-/// `QUIVER_TEST_TOPOLOGY=follower` runs them through a follower.
+/// With `QUIVER_TEST_TOPOLOGY=follower`, the files run through a follower.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_file_answers_as_written() {
     run(&chosen_files(), Topology::chosen()).await;
@@ -160,7 +160,8 @@ async fn run_ignoring_plans(
     Ok(())
 }
 
-/// These files read the leader's statistics, which count a follower's scans only with its next report, and its statements never.
+/// These files read the leader's statistics. Those include a follower's scans only after its next report, and never include
+/// its statements.
 const OF_ONE_NODE: [&str; 4] = [
     "catalog/stat_statements.slt",
     "quiver/plan_cache.slt",

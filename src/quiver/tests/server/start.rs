@@ -1,4 +1,4 @@
-//! Starting and stopping: what is refused, in which words, and what an operator sees from outside.
+//! Tests startup and shutdown: which starts are refused and with which messages, and the output and endpoints an operator sees.
 
 use crate::support::{PATIENCE, TestServer, rows, try_connect, value};
 use std::io::{Read, Write};
@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Output};
 use std::time::Duration;
 
-/// What a start that must be refused says.
+/// Starts a server that must refuse to start, and returns its error message.
 fn refusal(dir: &std::path::Path, options: &[(&str, &str)]) -> String {
     match TestServer::try_start(dir, options) {
         Ok(_) => panic!("the server started with {options:?}"),
@@ -18,7 +18,7 @@ fn quiver(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_quiver")).args(arguments).output().expect("the quiver binary runs")
 }
 
-/// One HTTP request over plain TCP: the status line and the body.
+/// Sends an HTTP GET request over plain TCP, and returns the status line and the body of the response.
 fn get(address: SocketAddr, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("connected");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");

@@ -1,9 +1,10 @@
-//! The shape of the code: who may depend on whom, how long files may be, that no file is an orphan.
+//! Checks the structure of the code: the dependencies between crates and between modules, the length of files, and that every
+//! file belongs to a crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// For each crate, the crates of the workspace it may name. `workspace-hack` holds no code.
+/// For each crate, the workspace crates that it may depend on. `workspace-hack` contains no code.
 const ALLOWED: [(&str, &[&str]); 23] = [
     ("workspace-hack", &[]),
     ("base", &["workspace-hack"]),
@@ -99,7 +100,7 @@ const ALLOWED: [(&str, &[&str]); 23] = [
     ("quiver", &["base", "cluster", "exec", "files", "models", "sql", "storage", "wire"]),
 ];
 
-/// Crates from outside that only these may name.
+/// External crates, each with the only workspace crates that may depend on it.
 const OWNERS: [(&str, &[&str]); 9] = [
     ("socket2", &["rpc", "wire"]),
     (
@@ -115,10 +116,11 @@ const OWNERS: [(&str, &[&str]); 9] = [
     ("axum", &["quiver"]),
 ];
 
-/// Lines past which a file is too long, tests apart.
+/// The maximum number of lines in a file, not counting tests.
 const LINES_MAX: usize = 600;
 
-/// Seen from where cargo runs tests. A path that is compiled in would be that of another checkout where both share a target folder.
+/// The root of the repository, relative to the directory in which cargo runs tests. A compiled-in path could point to another
+/// checkout if two checkouts share a target directory.
 fn root() -> PathBuf {
     PathBuf::from("../..")
 }
@@ -182,7 +184,7 @@ fn all_sources() -> Vec<(PathBuf, String)> {
     found.into_iter().map(|path| (path.clone(), std::fs::read_to_string(&path).expect("text"))).collect()
 }
 
-/// Lines above the first inline test module; a file of tests has none.
+/// Counts the lines above the first inline test module. A test file counts as zero lines.
 fn production_lines(path: &Path, text: &str) -> usize {
     let name = path.file_name().and_then(|it| it.to_str()).unwrap_or_default();
     if name == "tests.rs" || path.components().any(|it| it.as_os_str() == "tests") {
@@ -225,7 +227,7 @@ fn every_file_is_part_of_its_crate() {
     }
 }
 
-/// What stands directly after each `crate::` of a file, tests apart.
+/// Returns the names that directly follow `crate::` in a file, ignoring its tests.
 fn imports(path: &Path, text: &str) -> BTreeSet<String> {
     let lines: Vec<&str> = text.lines().take(production_lines(path, text)).collect();
     let code = lines.join("\n");
@@ -252,14 +254,14 @@ fn modules_import_one_way() {
             let inside = path.strip_prefix(&root).expect("a file of the crate");
             let module = inside.components().next().expect("a name").as_os_str().to_string_lossy();
             let module = module.trim_end_matches(".rs").to_owned();
-            // Of tests alone.
+            // The `testing` module is used only by tests.
             if module != "testing" {
                 let mut imported = imports(&path, &text);
                 imported.remove(&module);
                 edges.entry(module).or_default().extend(imported);
             }
         }
-        // What imports none of those that are left is at the bottom; where there is a circle, some are left for ever.
+        // Repeatedly remove a module that imports none of the remaining ones. Modules in a cycle are never removed.
         while let Some(lowest) = edges
             .iter()
             .find(|(_, used)| !used.iter().any(|other| edges.contains_key(other)))

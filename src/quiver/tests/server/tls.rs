@@ -1,5 +1,5 @@
-//! Encrypted connections: certificates, channel binding, protocol versions and cancel requests. These tests need openssl, and a psql
-//! that was built with TLS.
+//! Tests encrypted connections: certificates, channel binding, protocol versions and cancel requests. These tests need openssl,
+//! and a psql that was built with TLS.
 
 use crate::support::raw::{Raw, raw};
 use crate::support::{PATIENCE, TestServer, psql, until, value};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// An authority and a certificate for localhost, made by openssl.
+/// A certificate authority and a certificate for localhost, generated with openssl.
 struct Certificates {
     dir: tempfile::TempDir,
 }
@@ -98,7 +98,7 @@ fn tls_with_a_verified_name_and_channel_binding() {
     psql(&server, stranger, "secret", "SELECT 1").expect_err("an unknown authority");
 }
 
-/// libpq hashes the certificate as its signature says, and the server must come to the same.
+/// libpq hashes the certificate with the hash function of its signature, and the server must compute the same hash.
 #[test]
 fn logins_are_bound_to_certificates_of_every_signature() {
     let pss = "-newkey rsa:2048 -sigopt rsa_padding_mode:pss";
@@ -108,7 +108,7 @@ fn logins_are_bound_to_certificates_of_every_signature() {
         (format!("{pss} -sha512 -sigopt rsa_mgf1_md:sha256"), true),
         ("-newkey rsa:2048 -sha512".to_owned(), true),
         ("-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -sha224".to_owned(), true),
-        // Nobody has defined what to bind to: who can do without must get in all the same.
+        // Channel binding is not defined for Ed25519. A client that does not require it must still be able to log in.
         ("-newkey ed25519".to_owned(), false),
     ] {
         let dir = tempfile::tempdir().expect("temp dir");
@@ -184,7 +184,7 @@ async fn encryption_requests_versions_and_cancel() {
         "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query = 'SELECT pg_sleep(3600)'";
     until("the statement runs", async || value(&watcher, sleeping).await == "1").await;
 
-    // Cancel requests come encrypted too, and with a wrong secret they do nothing.
+    // Cancel requests can be encrypted too. A request with the wrong secret has no effect.
     for (secret, stops) in [([0; 32].as_slice(), false), (&backend_key[4..], true)] {
         let mut plain = raw(&server).await;
         assert_eq!(plain.request(SSL_REQUEST).await, b'S');
@@ -200,7 +200,7 @@ async fn encryption_requests_versions_and_cancel() {
     }
     session.find(b'Z').await;
 
-    // An old client has a short secret; bytes before the handshake are an attack.
+    // A client of protocol 3.0 gets a short secret. Unencrypted bytes before the TLS handshake are treated as an attack.
     let mut old = raw(&server).await;
     old.startup(3 << 16, &[]).await;
     assert_eq!(old.find(b'K').await.len(), 8);

@@ -1,5 +1,5 @@
-//! The main job on real embeddings: binary COPY, an index, searches, and everything still there after `kill -9`. 4,000 of them are in
-//! this repository. The test with all 115,659 runs only in `scripts/test long`.
+//! An end-to-end test on real embeddings: binary COPY, an index build, searches, and recovery after `kill -9`. The repository
+//! contains 4,000 embeddings. The test with all 115,659 runs only in `scripts/test long`.
 
 use crate::support::s3::S3Server;
 use crate::support::{CHECKOUT, TestServer, rows, value};
@@ -17,7 +17,7 @@ use tokio_postgres::Client;
 
 const QUERIES: usize = 200;
 const K: usize = 10;
-/// Rows that COPY sends at once.
+/// The number of rows that COPY sends in one piece.
 const PIECE_ROWS: usize = 512;
 
 /// Embeddings to load, and queries with their true nearest neighbours.
@@ -40,7 +40,7 @@ impl Query {
 }
 
 impl Embeddings {
-    /// The demo's embeddings. Every twentieth is not loaded, but searched for.
+    /// The demo's embeddings. Every twentieth is used as a query instead of being loaded.
     fn sample() -> Embeddings {
         let all = read(&Path::new(CHECKOUT).join("demo/wordnet-sample.parquet"));
         let step = all.num_rows() / QUERIES;
@@ -97,7 +97,7 @@ fn vector(batch: &RecordBatch, row: usize) -> Vec<f32> {
     value.as_primitive::<Float16Type>().values().iter().map(|it| it.to_f32()).collect()
 }
 
-/// Rows in COPY's binary format, sent to the server in pieces.
+/// Loads the rows with COPY in binary format, sending them in pieces.
 async fn load(client: &Client, base: &RecordBatch) {
     let copy = "COPY wordnet (id, pos, lexname, gloss, links, embedding) FROM STDIN (FORMAT binary)";
     let sink = client.copy_in::<_, Bytes>(copy).await.expect("COPY begins");
@@ -144,7 +144,7 @@ async fn ids(client: &Client, sql: &str) -> Vec<i64> {
     rows(client, sql).await.into_iter().map(id).collect()
 }
 
-/// The share of the true ten nearest that the server finds.
+/// Returns the share of the ten true nearest neighbours that the server finds, over all queries.
 async fn recall(client: &Client, queries: &[Query], ef_search: usize) -> f64 {
     client.batch_execute(&format!("SET hnsw.ef_search = {ef_search}")).await.expect("set");
     let started = Instant::now();
@@ -181,7 +181,7 @@ async fn check(client: &Client, Embeddings { base, queries }: &Embeddings) {
     assert!(at_200 >= 0.99, "recall at ef_search 200 is {at_200}");
 }
 
-/// Without the index the answer is the true one; with a filter it is never short.
+/// Checks that a search without the index is exact, and that a filtered search still returns `K` rows.
 async fn check_exact_and_filtered(client: &Client, queries: &[Query]) {
     for query in &queries[..3] {
         let filtered = format!(
@@ -199,7 +199,7 @@ async fn check_exact_and_filtered(client: &Client, queries: &[Query]) {
     }
 }
 
-/// Loads, indexes, searches, kills the server and searches again. `before_restart` runs while nobody serves.
+/// Loads, indexes, searches, kills the server and searches again. `before_restart` runs while the server is down.
 async fn whole_way(embeddings: &Embeddings, options: &[(&str, &str)], before_restart: impl FnOnce(&Path)) {
     let dir = tempfile::tempdir().expect("temp dir");
     let server = TestServer::start_on(dir.path(), options);
@@ -238,7 +238,7 @@ async fn whole_way(embeddings: &Embeddings, options: &[(&str, &str)], before_res
     check(&client, embeddings).await;
 }
 
-/// The restarted server finds its segments in the bucket: its cache folder is gone.
+/// Runs the test on an S3 bucket. The cache directory is deleted before the restart, so segments must come from the bucket.
 async fn whole_way_by_a_bucket(embeddings: &Embeddings) {
     let buckets = tempfile::tempdir().expect("temp dir");
     std::fs::create_dir(buckets.path().join("bucket")).expect("a bucket");

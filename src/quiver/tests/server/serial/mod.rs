@@ -1,5 +1,6 @@
-//! A few sessions change the same tables, schema, view, sequence and role, and their rows, by random statements and transactions, until the
-//! server is killed. What is there after the restart, and what each statement was answered, must be the outcome of some serial order of them.
+//! Checks that concurrent DDL and writes are serializable across crashes. A few sessions run random statements and transactions
+//! on the same tables, rows, schema, view, sequence and role until the server is killed. The state after the restart and the
+//! result of each statement must match some serial order of the transactions.
 
 mod world;
 
@@ -15,18 +16,18 @@ use world::{Change, Column, Role, Sequence, Table, World};
 
 const SESSIONS: usize = 4;
 
-/// What a session was told.
+/// The result that a session received for a statement or transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Told {
     Done,
     Refused,
-    /// It was in a deadlock: nothing happened, and it might have been done otherwise.
+    /// The statement was aborted by a deadlock. It had no effect, although it might otherwise have succeeded.
     Stopped,
-    /// Nothing: the server was killed.
+    /// No result arrived, because the server was killed.
     Nothing,
 }
 
-/// A transaction of a session.
+/// One transaction that a session ran.
 #[derive(Debug)]
 struct Step {
     changes: Vec<Change>,
@@ -35,7 +36,8 @@ struct Step {
     ended: Instant,
 }
 
-/// Works until the connection breaks. `drawn`: values of the sequence, with its oid. `ended` counts the steps of all sessions.
+/// Runs random transactions until the connection breaks. `drawn` collects the values that the sequence has returned, each with
+/// the sequence's OID. `ended` counts the finished steps of all sessions.
 async fn work(
     client: Client,
     mut random: StdRng,
@@ -67,8 +69,8 @@ async fn work(
     }
 }
 
-/// Statements between BEGIN and COMMIT. They lock all that they look at: a transaction that does not is not serializable under READ COMMITTED.
-/// One that is refused, or rolled back, has changed nothing.
+/// Runs a transaction block of random statements. It uses only statements that lock everything they read, because other
+/// transactions are not serializable under READ COMMITTED. A block that fails or is rolled back is returned with no changes.
 async fn block(client: &Client, random: &mut StdRng) -> (Vec<Change>, Told) {
     let mut changes = Vec::new();
     if client.batch_execute("BEGIN").await.is_err() {
@@ -99,14 +101,15 @@ async fn block(client: &Client, random: &mut StdRng) -> (Vec<Change>, Told) {
 fn told(result: Result<(), tokio_postgres::Error>, change: Change) -> Told {
     let Err(error) = result else { return Told::Done };
     let Some(state) = error.code().map(|state| state.code().to_owned()) else { return Told::Nothing };
-    // What PostgreSQL would answer: no failed serialization, nothing internal, no time limit.
+    // Only errors that PostgreSQL would return are allowed: no serialization failure, internal error or timeout.
     let is_usual =
         state.starts_with("42") || ["23502", "23505", "23514", "2BP01", "3F000", "40P01"].contains(&&*state);
     assert!(is_usual, "{}: {error:?}", change.sql());
     if state == "40P01" { Told::Stopped } else { Told::Refused }
 }
 
-/// Whether the steps, in some order that keeps that of time, lead from one world to another.
+/// Whether some serial order of the steps leads from `before` to `after`. The order must respect real time: a step that ended
+/// before another began comes first.
 fn is_serial(steps: &[Vec<Step>], before: &World, after: &World) -> bool {
     let mut seen = HashSet::new();
     let mut left = vec![(vec![0; steps.len()], before.clone())];
@@ -133,7 +136,7 @@ fn is_serial(steps: &[Vec<Step>], before: &World, after: &World) -> bool {
     false
 }
 
-/// The worlds that a step may leave.
+/// Returns the states that a step may leave behind, given the result that its session received.
 fn outcomes(step: &Step, world: &World) -> Vec<World> {
     let mut changed = world.clone();
     let applied = step.changes.iter().all(|change| change.apply(&mut changed).is_ok());
@@ -146,7 +149,7 @@ fn outcomes(step: &Step, world: &World) -> Vec<World> {
     }
 }
 
-/// What is there.
+/// Reads the current state of the database.
 async fn observe(client: &Client) -> World {
     let cell = |row: &[Option<String>], at: usize| row[at].clone().unwrap_or_default();
     let mut world = World::default();

@@ -1,16 +1,17 @@
-//! What the sessions change, as a plain value that an order of statements can be tried on: a few tables in two schemas, a view, a sequence, a role.
+//! An in-memory model of the objects that the sessions change: a few tables in two schemas, a view, a sequence and a role. The
+//! test replays candidate orders of statements on this model.
 
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use std::collections::BTreeMap;
 
-/// `a` and `b` are renamed to each other; the schema of `s.c` comes and goes, and the view reads it.
+/// The table names. `a` and `b` are renamed to each other. The schema of `s.c` is created and dropped, and the view reads `s.c`.
 const TABLES: [&str; 3] = ["a", "b", "s.c"];
 const IN_SCHEMA: &str = "s.c";
-/// Columns beside `id`, with the default that rows get in them.
+/// The columns that a table may have besides `id`, each with its default value.
 const COLUMNS: [(&str, i64); 2] = [("x", 7), ("y", 8)];
-/// The row that the CHECK refuses.
+/// The `id` that the CHECK constraint rejects.
 const REFUSED: i64 = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -25,7 +26,7 @@ pub(crate) struct World {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Table {
     pub(crate) columns: Vec<Column>,
-    /// Sorted; values in the order of the columns.
+    /// The rows, sorted. The values of a row are in the order of `columns`.
     pub(crate) rows: Vec<Vec<Option<i64>>>,
     /// How many UNIQUE constraints `id` has.
     pub(crate) uniques: usize,
@@ -83,12 +84,12 @@ pub(crate) enum Change {
     HasSetting(bool),
 }
 
-/// The statement fails.
+/// The error for a statement that must fail in the given state.
 #[derive(Debug)]
 pub(crate) struct Refused;
 
 impl Change {
-    /// Any of them. `locks`: one that keeps all that it has looked at as it is until its transaction ends.
+    /// Returns a random statement. If `locks` is set, it is one that locks everything it reads until its transaction ends.
     pub(crate) fn any(random: &mut StdRng, locks: bool) -> Change {
         let table = *TABLES.choose(random).expect("some");
         let column = *COLUMNS.choose(random).expect("some");
@@ -166,7 +167,7 @@ impl Change {
         }
     }
 
-    /// What becomes of the world if nothing else happens meanwhile.
+    /// Applies the statement to the model, as if no other statement ran concurrently.
     pub(crate) fn apply(self, world: &mut World) -> Result<(), Refused> {
         match self {
             Change::Create(name) => {

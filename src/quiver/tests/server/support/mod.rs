@@ -1,5 +1,5 @@
-//! What the tests of the whole server share: the real binary as a child process on a directory of its own, real connections
-//! to it, and the seed and length of the run.
+//! Shared support for the server tests: runs the real binary as a child process with its own data directory, connects to it,
+//! and provides the seed and the length of the test run.
 
 pub(crate) mod raw;
 pub(crate) mod s3;
@@ -24,25 +24,25 @@ pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// The seed of a random test: `QUIVER_SEED`, which `scripts/test long` draws, or else 1. A failing test prints it.
+/// The seed of a randomized test: `QUIVER_SEED`, which `scripts/test long` chooses, or else 1. A failing test prints it.
 pub(crate) fn seed() -> u64 {
     let seed = std::env::var("QUIVER_SEED").map_or(1, |seed| seed.parse().expect("QUIVER_SEED is a number"));
     println!("QUIVER_SEED={seed}");
     seed
 }
 
-/// Chooses a count by the length of the run.
+/// Returns `long` in a long run (`QUIVER_LONG=1`), and `usual` otherwise.
 pub(crate) fn sized(usual: usize, long: usize) -> usize {
     if std::env::var("QUIVER_LONG").is_ok_and(|it| it == "1") { long } else { usual }
 }
 
-/// How often a test kills its server, unless `QUIVER_KILLS` says otherwise.
+/// How many times a test kills its server. `QUIVER_KILLS` overrides both counts.
 pub(crate) fn kills(usual: usize, long: usize) -> usize {
     std::env::var("QUIVER_KILLS")
         .map_or(sized(usual, long), |it| it.parse().expect("QUIVER_KILLS is a number"))
 }
 
-/// A `quiver start` of its own. Killed when dropped.
+/// A `quiver start` child process. It is killed when this value is dropped.
 pub(crate) struct TestServer {
     child: Child,
     address: SocketAddr,
@@ -52,12 +52,12 @@ pub(crate) struct TestServer {
 }
 
 impl TestServer {
-    /// A server on an empty folder.
+    /// Starts a server in an empty temporary directory.
     pub(crate) fn start() -> TestServer {
         TestServer::start_with(&[])
     }
 
-    /// A server on an empty folder, with more options.
+    /// Starts a server in an empty temporary directory, with additional options.
     pub(crate) fn start_with(options: &[(&str, &str)]) -> TestServer {
         let temp = tempfile::tempdir().expect("temp dir");
         let mut server = TestServer::start_on(temp.path(), options);
@@ -65,13 +65,13 @@ impl TestServer {
         server
     }
 
-    /// A server on a given folder, with more options.
+    /// Starts a server in the given directory, with additional options.
     pub(crate) fn start_on(dir: &Path, options: &[(&str, &str)]) -> TestServer {
         TestServer::try_start(dir, options)
             .unwrap_or_else(|error| panic!("the server did not start: {error}"))
     }
 
-    /// A server on a given folder, with more options; the error is what it printed to standard error if it did not get ready.
+    /// Like `start_on`, but returns the server's output as an error if the server does not become ready.
     pub(crate) fn try_start(dir: &Path, options: &[(&str, &str)]) -> Result<TestServer, String> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quiver"));
         command.arg("start").arg("--data-dir").arg(dir.join("data"));
@@ -94,34 +94,34 @@ impl TestServer {
             child.wait().expect("it ended");
             return Err(format!("{line}{text}"));
         };
-        // Nobody may block on a full pipe: what the server says later is passed on.
+        // Keep reading both pipes so that the server never blocks on a full one. Its standard error is forwarded to the test's.
         std::thread::spawn(move || std::io::copy(&mut stdout, &mut std::io::sink()));
         std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::stderr()));
         Ok(TestServer { child, address, http, dir: dir.to_owned(), _temp: None })
     }
 
-    /// Where PostgreSQL clients connect.
+    /// The address that PostgreSQL clients connect to.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where /metrics is.
+    /// The HTTP address, which serves `/metrics`.
     pub(crate) fn http(&self) -> SocketAddr {
         self.http
     }
 
-    /// A connection as the role `quiver` to the database `quiver`.
+    /// Connects to the database `quiver` as the role `quiver`.
     pub(crate) async fn connect(&self) -> Client {
         try_connect(self.address).await.expect("a connection")
     }
 
-    /// `kill -9`.
+    /// Kills the server with SIGKILL.
     pub(crate) fn kill(mut self) {
         self.child.kill().expect("killed");
         self.child.wait().expect("it ended");
     }
 
-    /// `kill -9`, then the same folder again.
+    /// Kills the server with SIGKILL and starts a new one in the same directory.
     pub(crate) fn crash_and_restart(mut self, options: &[(&str, &str)]) -> TestServer {
         self.child.kill().expect("killed");
         self.child.wait().expect("it ended");
@@ -133,11 +133,11 @@ impl TestServer {
         server
     }
 
-    /// SIGTERM; its exit code and how long it took.
+    /// Sends SIGTERM, and returns the server's exit code and the time it took to stop.
     pub(crate) fn terminate(&mut self) -> (Option<i32>, Duration) {
         let started = Instant::now();
         let pid = i32::try_from(self.child.id()).expect("a pid");
-        // SAFETY: a signal to a child that has not been waited for.
+        // SAFETY: this only sends a signal. The child has not been waited for, so the pid is still its own.
         unsafe { libc::kill(pid, libc::SIGTERM) };
         let status = self.child.wait().expect("it ended");
         (status.code(), started.elapsed())
@@ -151,7 +151,7 @@ impl Drop for TestServer {
     }
 }
 
-/// A connection, or why there is none.
+/// Connects to the database `quiver` as the role `quiver`, or returns the connection error.
 pub(crate) async fn try_connect(address: SocketAddr) -> Result<Client, tokio_postgres::Error> {
     let mut config = tokio_postgres::Config::new();
     config.host(address.ip().to_string()).port(address.port()).user("quiver").dbname("quiver");
@@ -167,10 +167,11 @@ fn parse_ready(line: &str) -> Option<(SocketAddr, SocketAddr)> {
     Some((postgres.parse().ok()?, http.parse().ok()?))
 }
 
-/// Seen from where cargo runs tests. A path that is compiled in would be that of another checkout where both share a target folder.
+/// The root of the repository, relative to the directory in which cargo runs tests. A compiled-in path could point to another
+/// checkout if two checkouts share a target directory.
 pub(crate) const CHECKOUT: &str = "../..";
 
-/// What psql prints: rows, or the error.
+/// Runs `sql` in psql, and returns the rows or the error that psql prints.
 pub(crate) fn psql(server: &TestServer, options: &str, password: &str, sql: &str) -> Result<String, String> {
     let port = server.address().port();
     let output = Command::new("psql")
@@ -185,7 +186,7 @@ pub(crate) fn psql(server: &TestServer, options: &str, password: &str, sql: &str
     }
 }
 
-/// One SQL statement's rows as text, as psql would show them.
+/// Runs a statement and returns its rows as text, as psql would show them.
 pub(crate) async fn rows(client: &Client, sql: &str) -> Vec<Vec<Option<String>>> {
     let messages = client.simple_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
     let row = |message| match message {
@@ -197,7 +198,7 @@ pub(crate) async fn rows(client: &Client, sql: &str) -> Vec<Vec<Option<String>>>
     messages.into_iter().filter_map(row).collect()
 }
 
-/// One value.
+/// Runs a statement and returns the first value of its first row. NULL becomes an empty string.
 pub(crate) async fn value(client: &Client, sql: &str) -> String {
     rows(client, sql).await[0][0].clone().unwrap_or_default()
 }

@@ -1,17 +1,17 @@
-//! An S3 server of the tests: `tests/s3-server` as a child process.
+//! Runs `tests/s3-server`, the S3 server for tests, as a child process.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// An S3 server over a folder whose sub-folders are the buckets. Killed when dropped.
+/// An S3 server that serves the subdirectories of a directory as buckets. It is killed when this value is dropped.
 pub(crate) struct S3Server {
     child: Child,
     address: String,
 }
 
 impl S3Server {
-    /// Begins to serve.
+    /// Starts the server and waits until it prints its address.
     pub(crate) fn start(folder: &Path) -> S3Server {
         let mut command = Command::new(binary());
         command.arg(folder).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -23,18 +23,18 @@ impl S3Server {
         S3Server { child, address: address.trim().to_owned() }
     }
 
-    /// Puts it in trouble, in the words of its documentation.
+    /// Injects a fault: `refuse MILLISECONDS` or `lose COUNT`, as described in `tests/s3-server`.
     pub(crate) fn tell(&mut self, trouble: &str) {
         let stdin = self.child.stdin.as_mut().expect("piped");
         writeln!(stdin, "{trouble}").expect("told");
     }
 
-    /// Where it listens.
+    /// The URL at which the server listens.
     pub(crate) fn endpoint(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// Options of a server that keeps its segments under `url`.
+    /// The options for a Quiver server that stores its segments under `url`.
     pub(crate) fn options<'a>(endpoint: &'a str, url: &'a str) -> [(&'a str, &'a str); 6] {
         [
             ("--object-store", url),
@@ -54,7 +54,7 @@ impl Drop for S3Server {
     }
 }
 
-/// `QUIVER_S3_SERVER`, or the binary beside the server's.
+/// The path of the S3 server's binary: `QUIVER_S3_SERVER`, or else `s3-server` next to the `quiver` binary.
 fn binary() -> PathBuf {
     let beside = || Path::new(env!("CARGO_BIN_EXE_quiver")).with_file_name("s3-server");
     let path = std::env::var_os("QUIVER_S3_SERVER").map_or_else(beside, PathBuf::from);

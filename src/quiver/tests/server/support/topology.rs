@@ -1,4 +1,4 @@
-//! The shapes of deployment that one suite can run against. Clients must get the same answers from each.
+//! The deployment topologies that a test suite can run against. Clients must get the same results from each.
 
 use super::{TestServer, try_connect, value};
 use std::net::SocketAddr;
@@ -9,14 +9,14 @@ const JOIN_MAX: Duration = Duration::from_secs(60);
 
 const UNOPTIMIZED: &str = "-c quiver.enable_plan_cache=off -c quiver.enable_inline_execution=off -c quiver.enable_optional_rules=off";
 
-/// Which processes run, and which of them clients connect to. `tests/harness/servers.py` has the same for the suites in Python.
+/// Which processes run, and which of them clients connect to. `tests/harness/servers.py` is the equivalent for the Python suites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topology {
     /// One server.
     Single,
-    /// A cluster of three, reached through a node that does not lead.
+    /// A cluster of three nodes. Clients connect to a follower.
     Follower,
-    /// One server that spreads all searches over two query nodes.
+    /// One server that distributes all searches over two query nodes.
     QueryNodes,
     /// One server whose sessions use no plan cache, no inline execution and no optional rules.
     Unoptimized,
@@ -26,13 +26,13 @@ pub(crate) enum Topology {
 
 /// The running processes of a topology. They are killed when this is dropped.
 pub(crate) struct Deployment {
-    /// Where clients connect.
+    /// The address that clients connect to.
     pub(crate) address: SocketAddr,
     _nodes: Vec<TestServer>,
 }
 
 impl Topology {
-    /// The one that `QUIVER_TEST_TOPOLOGY` names.
+    /// Returns the topology that `QUIVER_TEST_TOPOLOGY` names, or `Single` if it is not set.
     pub(crate) fn chosen() -> Topology {
         match std::env::var("QUIVER_TEST_TOPOLOGY").as_deref() {
             Err(_) | Ok("single") => Topology::Single,
@@ -48,7 +48,7 @@ impl Topology {
         }
     }
 
-    /// Starts its processes on empty folders.
+    /// Starts the topology's processes in empty directories.
     pub(crate) async fn start(self) -> Deployment {
         let nodes = match self {
             Topology::Single => vec![TestServer::start()],
@@ -61,7 +61,7 @@ impl Topology {
     }
 }
 
-/// Three nodes, of which the first leads.
+/// Starts a cluster of three nodes. The first is the leader.
 async fn cluster() -> Vec<TestServer> {
     let first = TestServer::start_with(&[("--rpc", "127.0.0.1:0")]);
     let address = value(&first.connect().await, "SELECT address FROM quiver.nodes").await;
@@ -71,7 +71,7 @@ async fn cluster() -> Vec<TestServer> {
     nodes
 }
 
-/// Two query nodes, then their gateway.
+/// Starts a gateway and two query nodes. The gateway is last in the result.
 async fn with_query_nodes() -> Vec<TestServer> {
     let temp = tempfile::tempdir().expect("temp dir");
     let store = format!("file://{}/store", temp.path().display());
@@ -84,7 +84,8 @@ async fn with_query_nodes() -> Vec<TestServer> {
     vec![TestServer::start_with(&options), TestServer::start_with(&options), gateway]
 }
 
-/// A node that has just joined passes whole sessions on to the leader, which would test nothing of its own.
+/// Waits until the follower serves reads itself. A node that has just joined forwards whole sessions to the leader, so a test
+/// would not exercise the follower.
 async fn wait_until_it_reads(follower: &TestServer) {
     let deadline = Instant::now() + JOIN_MAX;
     loop {
