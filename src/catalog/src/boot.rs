@@ -1,4 +1,4 @@
-//! What exists in a cluster that was just made, and in a database that was just created.
+//! The initial contents of a new cluster and of a new database.
 
 use super::{
     Catalog, CatalogEdit, Database, FIRST_USER_OID, Keys, PredefinedRole, Role, Schema, TextSearchObjects,
@@ -84,7 +84,7 @@ pub fn first_edits(data_groups: u16, open_access: bool) -> Vec<CatalogEdit> {
 }
 
 impl Catalog {
-    /// The data group that the fewest databases use: where a new one goes.
+    /// The data group that the fewest databases use, in which a new database is placed.
     pub fn least_used_group(&self, data_groups: u16) -> GroupId {
         let used = |group| self.databases.values().filter(|database| database.group == group).count();
         (1..=u64::from(data_groups.max(1)))

@@ -1,5 +1,5 @@
-//! Domains: types that confine the values of another one. A column has the type beneath, which is what queries compute with, and says
-//! which domain its values are of.
+//! Domains: types that constrain the values of another type. A column stores the base type, which queries compute with, and
+//! records its domain separately.
 
 use quiver_base::SqlType;
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ pub struct Domain {
     pub name: String,
     /// The owning role's oid.
     pub owner: u32,
-    /// The type beneath, with its modifier.
+    /// The base type, with its modifier.
     #[serde(flatten, with = "base_type")]
     pub base: SqlType,
     /// The domain or the array of a domain over which it is defined. Its values satisfy the constraints of that type too.
@@ -23,7 +23,7 @@ pub struct Domain {
     pub parent: Option<u32>,
     /// NOT NULL.
     pub not_null: bool,
-    /// DEFAULT, for columns that have none of their own: SQL text.
+    /// The SQL text of DEFAULT, which applies to columns without a default of their own.
     pub default: Option<String>,
     /// CHECK.
     pub checks: Vec<DomainCheck>,

@@ -1,5 +1,5 @@
-//! Applying edits: a new catalog that shares with the old one what did not change. Infallible, since a log entry that holds
-//! edits is applied on every replica: an edit whose database is gone does nothing.
+//! Applies edits to produce a new catalog that shares its unchanged parts with the old one. Applying cannot fail, because every
+//! replica must apply a log entry's edits. An edit whose database no longer exists has no effect.
 
 use super::{
     Acl, Catalog, Composite, Database, Definitions, Domain, External, Role, Routine, Schema, SchemaObject,
@@ -10,7 +10,7 @@ use quiver_base::{DatabaseId, ShardId, TableId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A change. Whole objects are put, so that applying one needs no look at what was there.
+/// A change to the catalog. An edit stores a whole object, so applying it does not depend on the object's earlier state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)] // verb and object say it
 pub enum CatalogEdit {
@@ -34,7 +34,7 @@ pub enum CatalogEdit {
     },
     PutView(DatabaseId, #[serde(with = "arc")] Arc<View>),
     DropView(DatabaseId, TableId),
-    /// The next value that it gives; `None`: all are used up. [`CatalogEdit::PutSequence`] leaves that as it is.
+    /// Sets a sequence's next value, or `None` if it is exhausted. [`CatalogEdit::PutSequence`] does not change that value.
     RestartSequence(DatabaseId, TableId, Option<i64>),
     PutType(DatabaseId, #[serde(with = "arc")] Arc<UserType>),
     DropType(DatabaseId, u32),
@@ -54,7 +54,7 @@ pub enum CatalogEdit {
     DropSchemaObject(DatabaseId, u32),
 }
 
-/// A sequence that is there keeps its position: values may have been given out since the edit was made.
+/// An existing sequence keeps its position, because values may have been allocated since the edit was made.
 fn with_position_of(present: Option<&Arc<Sequence>>, sequence: &Arc<Sequence>) -> Arc<Sequence> {
     match present {
         Some(present) if (present.next, present.exhausted) != (sequence.next, sequence.exhausted) => {
@@ -69,7 +69,7 @@ fn with_position_of(present: Option<&Arc<Sequence>>, sequence: &Arc<Sequence>) -
 const FORMER_ROLES_MAX: usize = 4_096;
 
 impl Database {
-    /// What is said about this database as a whole, with the contents of another.
+    /// This database's own properties, combined with the objects of another database.
     pub fn with_contents_of(&self, other: &Database) -> Database {
         Database {
             name: self.name.clone(),
@@ -230,8 +230,8 @@ impl Catalog {
         self.role_names.keys().chain(self.former_roles.keys()).any(|known| known.to_lowercase() == folded)
     }
 
-    /// Of a database that is there only what is said about it as a whole changes: what is in it may have changed since the edit
-    /// was made.
+    /// Stores a database. If it exists already, only its own properties change, because the objects in it may have changed since
+    /// the edit was made.
     fn put_database(&mut self, database: &Arc<Database>) {
         match self.databases.get_mut(&database.id) {
             Some(present) => *present = Arc::new(database.with_contents_of(present)),
@@ -242,7 +242,7 @@ impl Catalog {
         }
     }
 
-    /// The edit as the log gets it. A change of a database that exists leaves out its contents, which applying it would ignore.
+    /// The edit as it is logged. A change to an existing database omits the contents, which applying the edit would ignore.
     pub fn shortened(&self, edit: &CatalogEdit) -> CatalogEdit {
         match edit {
             CatalogEdit::PutDatabase(database) if self.databases.contains_key(&database.id) => {

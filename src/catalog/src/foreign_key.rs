@@ -1,15 +1,15 @@
-//! Foreign keys: what a table's rows refer to, and what becomes of them when that goes.
+//! Foreign keys and their referential actions.
 
 use super::{Constraint, ConstraintKind, Table};
 use quiver_base::{ColumnId, IndexId, TableId};
 use serde::{Deserialize, Serialize};
 
-/// Columns whose values are a key of some row of a table.
+/// A foreign key: columns whose values must match the key of a row in the referenced table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForeignKey {
-    /// The columns that refer.
+    /// The referencing columns.
     pub columns: Vec<ColumnId>,
-    /// The table that they refer to.
+    /// The referenced table.
     pub table: TableId,
     /// The referenced table's unique index on the key.
     pub index: IndexId,
@@ -17,21 +17,21 @@ pub struct ForeignKey {
     pub referenced: Vec<ColumnId>,
     /// MATCH FULL: all of the columns are NULL, or none.
     pub match_full: bool,
-    /// When a key goes.
+    /// The action when a referenced row is deleted.
     pub on_delete: ReferentialAction,
-    /// When a key changes.
+    /// The action when a referenced key is updated.
     pub on_update: ReferentialAction,
-    /// What ON DELETE SET NULL and SET DEFAULT change; empty: all columns.
+    /// The columns that ON DELETE SET NULL and SET DEFAULT change. An empty list means all referencing columns.
     pub set_columns: Vec<ColumnId>,
     /// DEFERRABLE.
     pub deferrable: bool,
     /// INITIALLY DEFERRED.
     pub deferred: bool,
-    /// Whether rows that were there before it are known to obey.
+    /// Whether the rows that existed before the constraint have been validated.
     pub validated: bool,
 }
 
-/// What becomes of rows whose key goes or changes.
+/// The action on referencing rows when their key is deleted or updated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)] // SQL's words
 pub enum ReferentialAction {
@@ -43,10 +43,10 @@ pub enum ReferentialAction {
     SetDefault,
 }
 
-/// A foreign key by where it is.
+/// Identifies a foreign key by its table and its constraint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Referrer {
-    /// The table whose rows refer.
+    /// The referencing table.
     pub table: TableId,
     /// The constraint's oid.
     pub constraint: u32,

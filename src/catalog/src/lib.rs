@@ -1,6 +1,6 @@
-//! What exists: databases, schemas, tables with columns, constraints and indexes, sequences, roles. An immutable value; an
-//! edit makes a new one that shares what did not change. Decides nothing: names are checked and oids given out before an
-//! edit is proposed, so applying one cannot fail.
+//! The catalog: databases, schemas, tables with their columns, constraints and indexes, sequences and roles. A catalog is
+//! immutable, and an edit produces a new one that shares the unchanged parts. This crate does not validate edits: names are
+//! checked and oids allocated before an edit is proposed, so applying it cannot fail.
 
 mod boot;
 mod composite;
@@ -89,7 +89,7 @@ pub use view::{CheckOption, ViewOptions};
 /// Oids below are PostgreSQL's own (pg_type, pg_proc, …) and those of the vector extension.
 pub const FIRST_USER_OID: u32 = 16_384;
 
-/// Everything that exists, at one version.
+/// All objects of the cluster at one version.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Catalog {
     /// Rises with every edit.
@@ -107,7 +107,7 @@ pub struct Catalog {
     /// The version in which each object last changed. Checkpoints of the first release have none.
     #[serde(default)]
     pub changed_in: OrdMap<CatalogObject, u64>,
-    /// Another one after each edit.
+    /// Identifies this catalog's definitions. It changes with each edit.
     #[serde(skip)]
     pub definitions: Definitions,
     /// Finds the table of a shard. It is derived from the tables.
@@ -143,13 +143,13 @@ pub struct Database {
     pub owner: u32,
     /// The Raft group that holds its shards.
     pub group: GroupId,
-    /// Sessions at once; -1: any number.
+    /// The maximum number of concurrent sessions, or -1 for no limit.
     pub connection_limit: i32,
     /// Whether anybody may connect.
     pub allow_connections: bool,
-    /// Marked as a template; kept and shown.
+    /// Whether the database is marked as a template. The flag is stored and displayed.
     pub is_template: bool,
-    /// What sessions in it begin with, whoever's they are.
+    /// The default settings of all sessions in the database, regardless of their role.
     pub settings: Vec<DefaultSetting>,
     /// By oid. Always has pg_catalog (11), public (2200) and information_schema.
     #[serde(with = "arc_map")]
@@ -163,7 +163,7 @@ pub struct Database {
     /// By oid.
     #[serde(with = "arc_map")]
     pub views: OrdMap<TableId, Arc<View>>,
-    /// Types that statements made, by oid.
+    /// User-defined types by oid.
     #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
     pub types: OrdMap<u32, Arc<UserType>>,
     /// Composite types by oid.
@@ -233,15 +233,15 @@ pub struct Table {
     pub constraints: Vec<Constraint>,
     /// Indexes, those behind constraints included.
     pub indexes: Vec<Index>,
-    /// Where its rows are. TRUNCATE and rewrites give new ones.
+    /// The shards that store the table's rows. TRUNCATE and rewrites assign new ones.
     pub shards: Vec<ShardId>,
-    /// Columns whose hash picks the shard; empty: any shard will do.
+    /// The columns whose hash selects a row's shard. If the list is empty, a row may go to any shard.
     pub shard_key: Vec<ColumnId>,
     /// `WITH (…)` options as given.
     pub options: Vec<(String, String)>,
     /// Rises with every change of this table.
     pub version: u64,
-    /// Foreign keys that refer to it, its own among them.
+    /// The foreign keys that reference this table, including its own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub referrers: Vec<Referrer>,
     /// The foreign keys from and to this table that its writes ignore after DISABLE TRIGGER ALL, by their oids.
@@ -283,9 +283,9 @@ pub struct Column {
     pub default: Option<ColumnDefault>,
     /// GENERATED … AS IDENTITY.
     pub identity: Option<Identity>,
-    /// The value of rows older than the column, as the type's text form.
+    /// The value, in text form, for rows that were written before the column was added.
     pub missing: Option<String>,
-    /// Dropped: keeps its place, is seen by nobody.
+    /// Whether the column has been dropped. It keeps its position but is invisible.
     pub dropped: bool,
     /// GENERATED ALWAYS AS (…) STORED: SQL text that the binder parses again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -327,11 +327,11 @@ pub struct Constraint {
     pub id: u32,
     /// The constraint's name, unique in the table.
     pub name: String,
-    /// What it demands.
+    /// The kind of constraint, with its definition.
     pub kind: ConstraintKind,
 }
 
-/// What a constraint demands.
+/// The kind of a constraint, with its definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConstraintKind {
     /// PRIMARY KEY, enforced by an index of the same name.
@@ -350,7 +350,7 @@ pub enum ConstraintKind {
         sql: String,
         /// Columns it reads.
         columns: Vec<ColumnId>,
-        /// Rows that were there before it may break it.
+        /// NOT VALID: rows that existed before the constraint may violate it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         not_valid: bool,
         /// NO INHERIT, with which it cannot stand for a constraint of a partitioned table.
@@ -373,7 +373,7 @@ pub struct Index {
     pub id: IndexId,
     /// The index's name, unique in the schema.
     pub name: String,
-    /// How it works.
+    /// The index's access method.
     pub method: IndexMethod,
     /// Key columns.
     pub columns: Vec<KeyColumn>,
@@ -381,12 +381,12 @@ pub struct Index {
     pub unique: bool,
     /// `WITH (…)` options as given.
     pub options: Vec<(String, String)>,
-    /// WHERE: which rows are in it.
+    /// WHERE: the predicate of a partial index.
     pub predicate: Option<IndexText>,
-    /// INCLUDE: columns that are no keys.
+    /// INCLUDE: the non-key columns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub include: Vec<ColumnId>,
-    /// NULLS NOT DISTINCT: of rows with NULL for a key there is one, too.
+    /// NULLS NOT DISTINCT: NULLs count as equal in the uniqueness check.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nulls_equal: bool,
     /// When the key of a constraint is checked.
@@ -463,14 +463,14 @@ impl Index {
         self.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&self.predicate)
     }
 
-    /// Whether it cannot do without a column.
+    /// Whether the index depends on a column.
     pub fn reads(&self, column: ColumnId) -> bool {
         self.columns.iter().any(|key| key.column == column)
             || self.include.contains(&column)
             || self.texts().any(|text| text.columns.contains(&column))
     }
 
-    /// Whether it has all rows, by columns, and those with NULLs as often as they come.
+    /// Whether the index has no predicate and no expressions, and treats NULLs as distinct.
     pub fn is_plain(&self) -> bool {
         self.predicate.is_none()
             && !self.nulls_equal
@@ -488,19 +488,19 @@ impl Index {
     }
 }
 
-/// How an index works.
+/// The access method of an index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IndexMethod {
     /// An index of values: unique checks, look-ups of keys, and the rows of a filter. Shown as btree.
     BTree,
-    /// A graph, or lists, per sealed segment.
+    /// A vector index: one graph or one set of lists per sealed segment.
     Vector {
         /// The operator class's distance.
         metric: Metric,
         /// hnsw or ivfflat, with build parameters.
         kind: VectorIndexKind,
     },
-    /// An index of single values, for equality. Kept as a B-tree is.
+    /// An index of single values, for equality. It is stored like a B-tree index.
     Hash,
     /// An index of the items of arrays, the leaves and keys of jsonb, the lexemes of tsvectors or the trigrams of texts.
     Gin,
@@ -540,11 +540,11 @@ pub struct Sequence {
     /// CACHE, which is only kept and shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<i64>,
-    /// The first value that nobody has been given; durable.
+    /// The first value that has not been allocated. It is durable.
     pub next: i64,
     /// All values are used up.
     pub exhausted: bool,
-    /// OWNED BY: dropped with it.
+    /// OWNED BY: the column with which the sequence is dropped.
     pub owned_by: Option<(TableId, ColumnId)>,
 }
 

@@ -1,6 +1,5 @@
 //! Indexes over the catalog: objects by name, indexes and constraints by oid, sequences by their table, and tables by shard.
-//! They are derived from the objects, kept up to date by
-//! edits, and never stored, so a catalog that was decoded has to build them first.
+//! They are derived from the objects, kept up to date by edits, and never stored, so a decoded catalog must build them first.
 
 use super::partitions::PartitionTrees;
 use super::{Catalog, CatalogObject, Database, Schema, Sequence, Table, View};

@@ -1,16 +1,16 @@
-//! What an edit puts or drops as a whole, and in which version each last changed. An edit that was made from an older version of its
-//! object would undo what was done since: it is refused.
+//! The objects that an edit stores or drops as a whole, and the version in which each last changed. An edit that is based on an
+//! older version of its object is rejected, because it would undo the later changes.
 
 use super::{Catalog, CatalogEdit, Securable};
 use quiver_base::{DatabaseId, TableId};
 use serde::{Deserialize, Serialize};
 
-/// Something that changes as a whole.
+/// An object that edits replace as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum CatalogObject {
     /// A role.
     Role(u32),
-    /// What is said about a database, not what is in it.
+    /// A database's own properties, excluding the objects in it.
     Database(DatabaseId),
     /// A schema.
     Schema(DatabaseId, u32),
@@ -32,11 +32,11 @@ pub enum CatalogObject {
     SchemaObject(DatabaseId, u32),
 }
 
-/// An object, and the version that somebody knew; `None`: there was none.
+/// An object and the version of it that a change is based on, or `None` if the object did not exist.
 pub type Basis = (CatalogObject, Option<u64>);
 
 impl CatalogObject {
-    /// The database that it goes with.
+    /// The database that contains the object.
     pub(super) fn inside(self) -> Option<DatabaseId> {
         match self {
             CatalogObject::Role(_) | CatalogObject::Database(_) => None,
@@ -53,7 +53,7 @@ impl CatalogObject {
     }
 }
 
-/// As a deadlock's DETAIL names it: by the system catalog that lists it.
+/// Names the object by its system catalog, as the DETAIL of a deadlock error does.
 impl std::fmt::Display for CatalogObject {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (oid, class) = match self {
@@ -85,7 +85,7 @@ impl std::fmt::Display for CatalogObject {
 }
 
 impl CatalogEdit {
-    /// What it puts or drops. Comments are no objects: the last one counts.
+    /// The object that the edit stores or drops. Comments are not versioned objects, so the last write wins.
     pub fn object(&self) -> Option<CatalogObject> {
         Some(match self {
             CatalogEdit::PutDatabase(database) => CatalogObject::Database(database.id),
@@ -157,7 +157,7 @@ impl Catalog {
         self.has(object).then(|| self.changed_in.get(&object).copied().unwrap_or(0))
     }
 
-    /// Whether all objects are as somebody knew them.
+    /// Whether all objects still have the given versions.
     pub fn is_as_known(&self, known: &[Basis]) -> bool {
         known.iter().all(|(object, version)| self.version_of(*object) == *version)
     }
@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(third.version_of(object), Some(2));
         assert_eq!(third.version_of(CatalogObject::Schema(database, PUBLIC_SCHEMA)), Some(3));
         assert_eq!(third.version_of(CatalogObject::Role(7)), None);
-        // What is in a database does not change what is said about it, and goes with it.
+        // Changing an object in a database leaves the database's own version alone. Dropping the database drops the object.
         assert_eq!(third.version_of(CatalogObject::Database(database)), Some(1));
         let without = third.with_edits(&[CatalogEdit::DropDatabase(database)]);
         assert_eq!(without.version_of(object), None);
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn versions_are_in_checkpoints_and_those_without_are_read() {
-        /// As it was before versions were kept.
+        /// The stored form from before object versions were recorded.
         #[derive(Serialize)]
         struct Released {
             version: u64,

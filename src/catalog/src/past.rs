@@ -42,7 +42,7 @@ pub struct Change {
 pub enum RowsVisible {
     /// The rows are visible at this timestamp, which is zero if the transaction wrote none.
     At(Timestamp),
-    /// The meta group has not heard of their commit yet.
+    /// The meta group has not yet been told that the rows are committed.
     After(TxnId),
 }
 

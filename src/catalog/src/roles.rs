@@ -1,4 +1,4 @@
-//! Roles and what belongs to them: attributes, memberships, settings that their sessions begin with.
+//! Roles, with their attributes, memberships and default settings.
 
 use super::{Catalog, Database, PredefinedRole};
 use quiver_base::Secret;
@@ -22,19 +22,19 @@ pub struct Role {
     pub create_database: bool,
     /// May connect.
     pub login: bool,
-    /// Kept and shown; there is no replication protocol.
+    /// REPLICATION, which is only stored and displayed, because there is no replication protocol.
     pub replication: bool,
     /// Row security does not apply to it.
     pub bypass_rls: bool,
-    /// Sessions at once; -1: any number.
+    /// The maximum number of concurrent sessions, or -1 for no limit.
     pub connection_limit: i32,
     /// PostgreSQL's `SCRAM-SHA-256$…` verifier.
     pub password: Option<Secret<String>>,
-    /// Until when the password counts, in microseconds since 1970; the largest number: for ever.
+    /// When the password expires, in microseconds since 1970. The largest number means never.
     pub valid_until: Option<i64>,
     /// Roles that it is a member of.
     pub member_of: Vec<Membership>,
-    /// What its sessions begin with.
+    /// The default settings of the role's sessions.
     pub settings: Vec<DefaultSetting>,
     /// The text of COMMENT ON ROLE.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,22 +46,22 @@ pub struct Role {
 pub struct Membership {
     /// The membership's oid in pg_auth_members.
     pub id: u32,
-    /// The role that has members.
+    /// The oid of the granted role.
     pub role: u32,
-    /// Who granted it.
+    /// The oid of the role that granted the membership.
     pub grantor: u32,
-    /// May grant it to others.
+    /// Whether the member may grant the role to others.
     pub admin: bool,
-    /// Has its privileges without SET ROLE.
+    /// Whether the member has the role's privileges without SET ROLE.
     pub inherit: bool,
-    /// May SET ROLE to it.
+    /// Whether the member may SET ROLE to the role.
     pub set: bool,
 }
 
 /// A setting of ALTER ROLE … SET or ALTER DATABASE … SET.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefaultSetting {
-    /// In this database only; 0: in all.
+    /// The oid of the database in which the setting applies, or 0 for all databases.
     pub database: u32,
     /// The setting's name, in lower case if it is a known setting.
     pub name: String,

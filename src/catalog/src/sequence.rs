@@ -11,12 +11,12 @@ impl Sequence {
         next.or(self.cycle.then_some(start_over))
     }
 
-    /// The next value; `None`: all are used up.
+    /// The next value, or `None` if the sequence is exhausted.
     pub fn position(&self) -> Option<i64> {
         (!self.exhausted).then_some(self.next)
     }
 
-    /// `None`: all values are used up.
+    /// Sets the next value. `None` marks the sequence as exhausted.
     pub fn set_position(&mut self, position: Option<i64>) {
         self.exhausted = position.is_none();
         self.next = position.unwrap_or(self.next);

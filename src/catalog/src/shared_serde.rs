@@ -1,5 +1,5 @@
-//! Serialises what is behind an `Arc`. serde can do it by itself with its `rc` feature, but that feature of so basic a crate
-//! would be another build of nearly every dependency for whoever builds one crate alone.
+//! Serialises values behind an `Arc`. serde's `rc` feature does the same, but enabling a feature of so basic a crate would
+//! rebuild nearly every dependency whenever one crate is built alone.
 
 use imbl::OrdMap;
 use serde::de::DeserializeOwned;
@@ -22,7 +22,7 @@ pub(crate) mod arc {
     }
 }
 
-/// For a map whose values are.
+/// For a map whose values are `Arc`s.
 pub(crate) mod arc_map {
     use super::*;
 

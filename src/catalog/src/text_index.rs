@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub struct TextIndex {
     /// A copy of the configuration that the option `text_config` names, so that a node without the catalog can build the index.
     pub configuration: Configuration,
-    /// The files do not depend on these.
+    /// The scoring parameters. The index's files do not depend on them.
     pub parameters: Bm25Parameters,
 }
 

@@ -1,4 +1,5 @@
-//! Types that statements made. Columns hold theirs with its labels, so that no reader has to look it up: who changes a type changes them.
+//! User-defined types. A column holds a copy of its type with the labels, so readers need no lookup. Changing a type must
+//! therefore update its columns.
 
 use super::Database;
 use quiver_base::ranges::DefinedRange;

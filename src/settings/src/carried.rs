@@ -1,4 +1,4 @@
-//! A session's settings on their way to another node and back.
+//! Transfers a session's settings to another node and back.
 
 use super::{Settings, State, Values};
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 type Kept = BTreeMap<String, String>;
 
-/// All that counts now, after COMMIT and after ROLLBACK.
+/// The settings in transit: the initial values, the current ones, and those that will apply after COMMIT.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CarriedSettings {
     initial: Kept,
@@ -17,7 +17,7 @@ pub struct CarriedSettings {
 }
 
 impl Settings {
-    /// As they are now; `None` if the other node has them so.
+    /// The settings to send, or `None` if the other node already has them.
     pub fn carried(&self) -> Option<CarriedSettings> {
         let kept = |values: &Values| -> Kept {
             values.iter().map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -35,12 +35,12 @@ impl Settings {
         })
     }
 
-    /// Another node than before has to be told everything.
+    /// Forces the next transfer to send all settings, because the session now uses a different node.
     pub fn tell_anew(&self) {
         self.state.write().exchanged = None;
     }
 
-    /// Goes on with those of the other node.
+    /// Adopts the settings received from the other node.
     pub fn take_over(&self, carried: CarriedSettings) {
         let values = |kept: Kept| -> Values { Arc::new(kept.into_iter().collect()) };
         let mut state = self.state.write();
@@ -55,7 +55,7 @@ impl Settings {
 }
 
 impl State {
-    /// Notes that both nodes have these settings, and returns what they had.
+    /// Records that both nodes have these settings, and returns the previously recorded ones.
     fn note_exchanged(&mut self) -> Option<[Values; 3]> {
         let values = [&self.initial, &self.current, &self.lasting].map(Arc::clone);
         std::mem::replace(&mut self.exchanged, self.levels.is_empty().then_some(values))

@@ -1,4 +1,4 @@
-//! What a setting is: which values it takes, its default, what it does here.
+//! The definition of a setting: its allowed values, its default and its effect in Quiver.
 
 /// What values a setting takes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -7,21 +7,21 @@ pub enum Kind {
     Bool,
     /// A whole number, between limits, in a unit.
     Int {
-        /// The least.
+        /// The minimum.
         min: i64,
-        /// The most.
+        /// The maximum.
         max: i64,
-        /// What one counts.
+        /// The base unit.
         unit: Unit,
     },
     /// A number, between limits.
     Real {
-        /// The least.
+        /// The minimum.
         min: f64,
-        /// The most.
+        /// The maximum.
         max: f64,
     },
-    /// One of some words.
+    /// One of a fixed list of words.
     Enum(&'static [&'static str]),
     /// Text, as it is.
     Text,
@@ -40,7 +40,7 @@ pub enum Special {
     SessionToken,
 }
 
-/// What a number counts.
+/// The unit of a numeric setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // say it themselves
 pub enum Unit {
@@ -52,31 +52,31 @@ pub enum Unit {
     Blocks,
 }
 
-/// What a setting does here.
+/// The effect of a setting in Quiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// What it does in PostgreSQL or pgvector.
+    /// The setting works as in PostgreSQL or pgvector.
     Works,
-    /// Accepted, checked, shown and without effect: for clients that set it as a matter of course.
+    /// The setting is accepted, checked and shown, but has no effect. It exists for clients that set it routinely.
     Ignored,
-    /// Tells something and cannot be set: 55P02.
+    /// The setting is read-only, and setting it fails with 55P02.
     Fixed,
 }
 
 /// One setting.
 #[derive(Clone, Copy, Debug)]
 pub struct Definition {
-    /// As SHOW ALL and pg_settings write it.
+    /// The name as SHOW ALL and pg_settings spell it.
     pub name: &'static str,
-    /// What values it takes.
+    /// The allowed values.
     pub kind: Kind,
     /// The setting's default value, as text.
     pub default: &'static str,
-    /// What it does here.
+    /// The setting's effect in Quiver.
     pub effect: Effect,
     /// The client is told when it changes.
     pub reported: bool,
-    /// One line about it.
+    /// A one-line description.
     pub description: &'static str,
 }
 

@@ -60,21 +60,21 @@ struct State {
     is_role_fixed: bool,
     /// The catalog that the session's statement sees, and the session's database.
     seen: Option<(Arc<quiver_catalog::Catalog>, quiver_base::DatabaseId)>,
-    /// What RESET goes back to where it is not the table's default: what the client asked for when it connected.
+    /// The values that RESET restores in place of the built-in defaults, such as those that the client sent when it connected.
     initial: Values,
-    /// What counts now.
+    /// The values in effect now.
     current: Values,
-    /// What will count after COMMIT: without what SET LOCAL did.
+    /// The values that will be in effect after COMMIT, which exclude the changes of SET LOCAL.
     lasting: Values,
-    /// Both as they were when the transaction and its savepoints began, outermost first.
+    /// `current` and `lasting` at the start of the transaction and of each savepoint, outermost first.
     levels: Vec<(Values, Values)>,
     /// `initial`, `current` and `lasting` as the session's other node has them, if it has no levels.
     exchanged: Option<[Values; 3]>,
     /// Rises with every change.
     version: u64,
-    /// What every statement asks for, read once for each version.
+    /// The settings that every statement needs, parsed once per version.
     read: OnceLock<Read>,
-    /// What counts for the client's socket.
+    /// The TCP limits in effect on the client's socket.
     limits: Limits,
     /// The quotas of the role and of the database.
     quotas: [QuotaLimits; 2],
@@ -95,7 +95,7 @@ struct Read {
 /// Values that differ from the defaults, by lower-case name. Copied when it changes, so that a savepoint costs nothing.
 type Values = Arc<HashMap<String, String>>;
 
-/// Settings in milliseconds that every statement asks for.
+/// The timeouts, in milliseconds, that every statement reads.
 const TIMEOUTS: [&str; 5] = [
     "statement_timeout",
     "idle_session_timeout",
@@ -103,7 +103,7 @@ const TIMEOUTS: [&str; 5] = [
     "lock_timeout",
     "transaction_timeout",
 ];
-/// Settings that are on or off that every statement asks for.
+/// The boolean settings that every statement reads.
 const SWITCHES: [&str; 9] = [
     "transaction_read_only",
     "default_transaction_read_only",
@@ -115,9 +115,9 @@ const SWITCHES: [&str; 9] = [
     "quiver.enable_plan_cache",
     "quiver.force_parameterization",
 ];
-/// Settings that are whole numbers that every query asks for.
+/// The integer settings that every query reads.
 const NUMBERS: [&str; 3] = ["hnsw.ef_search", "ivfflat.probes", "quiver.busy_poll_us"];
-/// Settings that are words that every transaction asks for.
+/// The settings kept as text that every transaction reads.
 const WORDS: [&str; 4] = [
     "quiver.recall_sample_rate",
     "transaction_isolation",
@@ -125,11 +125,11 @@ const WORDS: [&str; 4] = [
     "transaction_read_only",
 ];
 
-/// The forms of text at some moment, to compare them with those of another.
+/// A snapshot of the settings for text input and output, used to detect a later change.
 #[derive(Clone, Copy, Debug)]
 pub struct StyleMark(Style);
 
-/// What a session of a superuser alone may set.
+/// The settings that only superusers may change.
 const SUPERUSER_ONLY: [&str; 9] = [
     "quiver.audit_log",
     "quiver.recall_cpu_budget",
@@ -147,7 +147,7 @@ pub fn is_for_superusers(name: &str) -> bool {
     SUPERUSER_ONLY.iter().any(|only| only.eq_ignore_ascii_case(name))
 }
 
-/// What RESET ALL leaves as it is.
+/// The settings that RESET ALL does not change.
 const NOT_RESET: &[&str] =
     &["role", "session_authorization", "is_superuser", "transaction_isolation", "transaction_read_only"];
 
@@ -159,7 +159,7 @@ impl Settings {
 
     /// Sets a value that RESET goes back to: from the startup packet or the server's configuration.
     pub fn set_initial(&self, name: &str, value: &str) -> Result<()> {
-        // What the server and whoever may alter the role or database have said about the log or rechecks counts for everybody.
+        // Logging and recheck settings from the server, the role or the database apply to every user, privileged or not.
         let is_of_log = name.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("log_"));
         let others = ["quiver.audit_log", "quiver.recall_cpu_budget"];
         if !is_of_log && !others.iter().any(|other| name.eq_ignore_ascii_case(other)) {
@@ -171,14 +171,14 @@ impl Settings {
         Ok(())
     }
 
-    /// Sets what no client can set: `is_superuser`, `session_authorization`, `max_connections`.
+    /// Sets a value that no client can set: `is_superuser`, `session_authorization` or `max_connections`.
     pub fn set_fixed(&self, name: &str, value: &str) {
         let mut state = self.state.write();
         state.put(name, value.to_owned(), SetScope::Session);
         state.initial = state.current.clone();
     }
 
-    /// Sets what statements of their own check: `role`, `session_authorization`, `is_superuser`.
+    /// Sets `role`, `session_authorization` or `is_superuser`. The calling statement has already checked permissions.
     pub fn put_identity(&self, name: &str, value: &str, scope: SetScope) {
         self.state.write().put(name, value.to_owned(), scope);
     }
@@ -211,8 +211,8 @@ impl Settings {
         }
     }
 
-    /// A setting of the table as pg_settings has it: its value and what RESET would make of it, numbers in the base unit, and
-    /// where the value comes from.
+    /// Describes a built-in setting for pg_settings: its value, its reset value, and the source of the value. Numbers are in
+    /// the base unit.
     pub fn described(&self, definition: &Definition) -> (String, String, &'static str) {
         let lower = definition.name.to_ascii_lowercase();
         let state = self.state.read();
@@ -232,7 +232,7 @@ impl Settings {
         (state.limit(&lower).unwrap_or_else(|| value(now)), value(initial), source)
     }
 
-    /// What counts for the client's socket, and what the settings want to count there.
+    /// The TCP limits in effect on the client's socket, and those that the settings request.
     pub fn limits(&self) -> (Limits, Limits) {
         let state = self.state.read();
         // Most sessions leave them alone, and change other settings often.
@@ -243,12 +243,12 @@ impl Settings {
         (state.limits, state.limits.with(wanted))
     }
 
-    /// Whether a setting whose name begins so has another value than its default.
+    /// Whether any setting with this name prefix differs from its default.
     pub fn has_any(&self, prefix: &str) -> bool {
         self.state.read().has_any(prefix)
     }
 
-    /// The client's socket has been told.
+    /// Records the limits that have been applied to the client's socket.
     pub fn set_limits(&self, limits: Limits) {
         self.state.write().limits = limits;
     }
@@ -259,7 +259,7 @@ impl Settings {
         self.assign(name, value, scope)
     }
 
-    /// 42501 for what only superusers may set.
+    /// Fails with 42501 if only superusers may change the setting and the session is not a superuser's.
     pub fn refuse_unprivileged(&self, name: &str) -> Result<()> {
         if is_for_superusers(name) && !self.is_on("is_superuser") {
             let message = format!("permission denied to set parameter \"{name}\"");
@@ -287,7 +287,7 @@ impl Settings {
         let known = definition(&lower).is_some() || state.current.contains_key(&lower) || lower.contains('.');
         match (state.initial.get(&lower).cloned(), known) {
             (Some(value), _) => state.put(&lower, value, scope),
-            // A name that somebody made up stays known.
+            // A custom parameter stays defined after RESET.
             (None, true) if definition(&lower).is_none() => state.put(&lower, String::new(), scope),
             (None, true) => state.remove(&lower, scope),
             (None, false) => return Err(unrecognized(name)),
@@ -321,7 +321,7 @@ impl Settings {
         }
         match definition(name) {
             Some(Definition { effect: Effect::Fixed, name, .. }) => Err(cannot_change(name)),
-            // SET ROLE and set_config know who may.
+            // SET ROLE and set_config change the role themselves, after checking permissions.
             Some(Definition { name: name @ "role", .. }) => Err(cannot_change(name)),
             Some(Definition { name: "DateStyle", default, .. }) => {
                 let state = self.state.read();
@@ -372,12 +372,12 @@ impl Settings {
         all
     }
 
-    /// Rises with every change: nothing to tell the client while it stays.
+    /// A counter that increases with every change. While it stays the same, there is nothing to report to the client.
     pub fn version(&self) -> u64 {
         self.state.read().version
     }
 
-    /// What the client reads and writes.
+    /// The client's character encoding.
     pub fn client_encoding(&self) -> Option<&'static Encoding> {
         self.with("client_encoding", Encoding::named)
     }
@@ -434,7 +434,7 @@ impl Settings {
         self.read(|read| read.search_path.clone())
     }
 
-    /// Whether the schemas to look in are these.
+    /// Whether the search path equals `path`.
     pub fn has_search_path(&self, path: &[String]) -> bool {
         self.read(|read| read.search_path == path)
     }
@@ -449,12 +449,12 @@ impl Settings {
         self.read(|read| read.style.output())
     }
 
-    /// How text is read and written now.
+    /// Takes a snapshot of the settings for text input and output.
     pub fn style_mark(&self) -> StyleMark {
         StyleMark(self.read(|read| read.style))
     }
 
-    /// Whether text is read and written as it was then.
+    /// Whether the settings for text input and output are unchanged since `mark` was taken.
     pub fn has_style(&self, mark: &StyleMark) -> bool {
         self.read(|read| read.style == mark.0)
     }
@@ -464,7 +464,7 @@ impl Settings {
         look(state.read.get_or_init(|| Read::of(&state)))
     }
 
-    /// Looks at the kept value of a setting of the table; the name in lower case.
+    /// Calls `look` with the stored value of a built-in setting. The name must be in lower case.
     #[inline(always)] // so that the name is looked up at compile time
     pub fn with<R>(&self, name: &str, look: impl FnOnce(&str) -> R) -> R {
         match WORDS.iter().position(|word| *word == name) {
@@ -513,7 +513,7 @@ impl State {
         Some(self.limits.0[place].to_string())
     }
 
-    /// The value of a setting of the table; the name in lower case.
+    /// The stored value of a built-in setting. The name must be in lower case.
     fn kept(&self, name: &str) -> &str {
         match self.current.get(name) {
             Some(kept) => kept,

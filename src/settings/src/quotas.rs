@@ -5,7 +5,7 @@ use super::{Settings, definition};
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{DefaultSetting, RETENTION_SETTING};
 
-/// Whose quota a setting is.
+/// The kind of object to which a quota applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Holder {
     /// The role that the session logged in as.
@@ -26,7 +26,7 @@ pub struct QuotaLimits {
 }
 
 impl Holder {
-    /// In the order of the arrays that have something for each.
+    /// All holders, in the order of the arrays that have one entry per holder.
     pub const ALL: [Holder; 2] = [Holder::Role, Holder::Database];
 
     /// The holder of the quota with this name; `None` for other settings.
@@ -40,7 +40,7 @@ impl Holder {
             .or(RETENTION_SETTING.eq_ignore_ascii_case(name).then_some(Holder::Database))
     }
 
-    /// As messages name it.
+    /// The word for the holder in messages.
     pub fn word(self) -> &'static str {
         match self {
             Holder::Role => "role",

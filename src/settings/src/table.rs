@@ -1,4 +1,4 @@
-//! Every setting: its name, kind, default and what it does here. `SHOW ALL`, pg_settings and the documentation read this list.
+//! The list of all settings with their names, kinds, defaults and effects. `SHOW ALL`, pg_settings and the documentation use it.
 
 use super::kind::{Definition, INT_MAX, Kind, Special, fixed, ignored, int, kb, ms, seconds, told, works};
 use super::without_effect::WITHOUT_EFFECT;
@@ -11,7 +11,7 @@ const SHARE: Kind = Kind::Real { min: 0.0, max: 1.0 };
 const CPU_SHARE: Kind = Kind::Real { min: 0.001, max: 1.0 };
 const ISOLATION_LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "read uncommitted"];
 
-/// `server_version`: the PostgreSQL whose catalogs and protocol are spoken.
+/// `server_version`: the version of PostgreSQL whose catalogs and protocol Quiver implements.
 pub(crate) const SERVER_VERSION: &str = "16.14";
 
 /// All settings.
@@ -375,6 +375,6 @@ pub fn definition(name: &str) -> Option<&'static Definition> {
         }
         all
     });
-    // Nearly all who ask have it in lower case.
+    // Nearly all callers pass the name in lower case.
     ALL.get(name).or_else(|| ALL.get(&name.to_ascii_lowercase())).copied()
 }

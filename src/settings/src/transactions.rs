@@ -1,4 +1,4 @@
-//! What transactions and savepoints do to the settings.
+//! Saves and restores settings for transactions and savepoints.
 
 use crate::{SetScope, Settings, Values};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ impl Settings {
         state.levels.push(level);
     }
 
-    /// Back to how it was at a savepoint; `depth` 1 is the outermost one. The savepoint itself stays.
+    /// Restores the settings of a savepoint, where `depth` 1 is the outermost. The savepoint itself remains.
     pub fn rollback_to(&self, depth: usize) {
         let mut state = self.state.write();
         state.levels.truncate(depth + 1);
@@ -41,7 +41,7 @@ impl Settings {
         state.levels.truncate(depth);
     }
 
-    /// The transaction ends: SET LOCAL ends with it, and with ROLLBACK everything it set.
+    /// Ends the transaction. This discards the changes of SET LOCAL and, after ROLLBACK, all of the transaction's changes.
     pub fn end(&self, committed: bool) {
         let mut state = self.state.write();
         if !committed && let Some((_, lasting)) = state.levels.first().cloned() {

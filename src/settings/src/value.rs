@@ -50,7 +50,7 @@ pub(super) fn canonical(definition: &Definition, value: &str) -> Result<String> 
 pub(super) fn shown(definition: &Definition, kept: &str) -> String {
     let Kind::Int { unit, .. } = definition.kind else { return kept.to_owned() };
     let Ok(number) = kept.parse::<i64>() else { return kept.to_owned() };
-    // The largest unit of which it is a whole number.
+    // Use the largest unit in which the value is a whole number.
     let mut amounts = unit.suffixes().iter().map(|(factor, suffix)| (number as f64 / factor, suffix));
     let whole = amounts.rfind(|(amount, _)| number > 0 && amount.fract() == 0.0);
     whole.map_or_else(|| number.to_string(), |(amount, suffix)| format!("{amount}{suffix}"))
@@ -162,7 +162,7 @@ fn word(name: &str, value: &str, words: &[&str]) -> Result<String> {
     if let Some(word) = words.iter().find(|word| word.eq_ignore_ascii_case(trimmed)) {
         return Ok((*word).to_owned());
     }
-    // Words that include on and off take what a boolean takes.
+    // An enum that includes on and off accepts every spelling of a boolean.
     let flag = bool_word(trimmed).map(|on| if on { "on" } else { "off" });
     match flag.filter(|flag| words.contains(flag)) {
         Some(flag) => Ok(flag.to_owned()),
@@ -176,14 +176,14 @@ pub(super) fn zone(name: &str, value: &str) -> Result<Zone> {
     if let Some(zone) = Zone::named(trimmed) {
         return Ok(zone);
     }
-    // A number counts hours to the east; with minutes it is POSIX's, and counts to the west.
+    // A plain number is hours east of UTC. An offset with minutes follows POSIX, where positive is west.
     let east_s = match trimmed.parse::<f64>() {
         Ok(hours) if hours.abs() < 168.0 => (hours * 3_600.0) as i32,
         _ => -posix_offset_s(trimmed)
             .and_then(|west_s| i32::try_from(west_s).ok())
             .ok_or_else(|| refused(name, value))?,
     };
-    // The sign of these zones' names is the other way round.
+    // The names of the Etc/GMT zones have the opposite sign.
     let whole = || Zone::named(&format!("Etc/GMT{:+}", -east_s / 3_600)).filter(|_| east_s % 3_600 == 0);
     Ok(if east_s == 0 { Zone::UTC } else { whole().unwrap_or(Zone::Fixed(east_s)) })
 }

@@ -9,7 +9,7 @@ use quiver_base::{Result, SqlType};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// A place in the order of a range key. It may have fewer or more parts than the key.
+/// A position in the sort order of a range key. It may have fewer or more parts than the key.
 pub(super) type Position = Vec<RangeEdge<Vec<u8>>>;
 
 /// The direct partitions of a partitioned table. A partition's number is its place in [`PartitionDirectory::members`].
@@ -123,7 +123,7 @@ impl PartitionDirectory {
         found.or(self.default)
     }
 
-    /// A partition that some row of a new bound would belong to as well. For a second default, it is the first.
+    /// An existing partition that overlaps a new bound. A second default partition overlaps the first.
     pub fn overlapping(&self, bound: &PartitionBound) -> Option<&Arc<Table>> {
         let number = match bound {
             PartitionBound::Default => self.default,

@@ -35,7 +35,7 @@ struct Possible {
 impl Possible {
     const ANY: Possible = Possible { values: None, range: (Bound::Unbounded, Bound::Unbounded), null: true };
 
-    /// What a constraint allows; `None` if it says nothing that partitions are chosen by.
+    /// The values that a constraint allows, or `None` if the constraint is of no use for pruning.
     fn of(allowed: &KeyValues<'_>, strategy: PartitionStrategy, ty: &SqlType) -> Option<Possible> {
         let fits = |values: &ArrayRef| (*values.data_type() == ty.arrow_type()).then_some(());
         let end = |end: &Bound<ArrayRef>, ty: &SqlType| {
@@ -69,7 +69,7 @@ impl Possible {
         self.range.contains(value) && self.values.as_ref().is_none_or(|all| all.binary_search(value).is_ok())
     }
 
-    /// At least the values that both allow.
+    /// The intersection of two sets of values, or a superset of it.
     fn and(self, other: Possible) -> Possible {
         let null = self.null && other.null;
         let (mut kept, other) = if self.values.is_some() { (self, other) } else { (other, self) };

@@ -6,7 +6,7 @@ use quiver_base::{ColumnId, Error, Result, SqlState, TableId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Answers what a role may do, by one version of the catalog.
+/// Checks a role's privileges against one version of the catalog.
 #[derive(Clone)]
 pub struct Access {
     catalog: Arc<Catalog>,
@@ -41,7 +41,7 @@ impl Access {
         self.role
     }
 
-    /// The catalog that answers.
+    /// The catalog against which privileges are checked.
     pub fn catalog(&self) -> &Arc<Catalog> {
         &self.catalog
     }

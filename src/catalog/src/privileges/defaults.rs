@@ -25,7 +25,7 @@ impl Database {
         }
     }
 
-    /// The ACL to store for a new object, if default privileges give it another than it has without one.
+    /// The ACL to store for a new object, if default privileges make it differ from the object's implicit ACL.
     pub(super) fn first_acl(&self, object: &Protected) -> Option<Acl> {
         let kind = if object.kind == ObjectKind::View { ObjectKind::Table } else { object.kind };
         let mut acl = self.defaults(object.owner, 0, kind);

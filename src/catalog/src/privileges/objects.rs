@@ -181,7 +181,7 @@ impl Database {
         let public = match securable {
             Securable::Schema(PG_CATALOG_SCHEMA | INFORMATION_SCHEMA) => Privileges::USAGE,
             Securable::Column(..) | Securable::Type(_) | Securable::Function(_) => return None,
-            // Only its session can reach it, as whichever role.
+            // Only its own session can access the temporary schema, whichever role that session uses.
             Securable::Schema(crate::TEMPORARY_SCHEMA) => kind.all_privileges(),
             _ if self.open_access => kind.all_privileges(),
             Securable::Schema(PUBLIC_SCHEMA) => Privileges::USAGE,

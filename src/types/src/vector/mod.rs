@@ -30,10 +30,10 @@ pub fn scalar(values: &[f32]) -> ScalarValue {
     ScalarValue::FixedSizeList(Arc::new(FixedSizeListArray::new(item, dim, values, None)))
 }
 
-/// The most dimensions, as in pgvector.
+/// The maximum number of dimensions, as in pgvector.
 pub const DIM_MAX: usize = SqlType::VECTOR_DIM_MAX as usize;
 
-/// `vector(expected)` got `actual` dimensions.
+/// Fails if a value for `vector(expected)` has another number of dimensions.
 pub fn check_expected_dim(expected: usize, actual: usize) -> Result<()> {
     if expected == actual {
         return Ok(());
@@ -41,7 +41,7 @@ pub fn check_expected_dim(expected: usize, actual: usize) -> Result<()> {
     Err(Error::new(SqlState::DATA_EXCEPTION, format!("expected {expected} dimensions, not {actual}")))
 }
 
-/// Two operands must have as many dimensions.
+/// Fails unless two operands have the same number of dimensions.
 pub fn check_same_dim(a: usize, b: usize) -> Result<()> {
     if a == b {
         return Ok(());
@@ -75,7 +75,7 @@ impl Dense {
         }
     }
 
-    /// The nearest number that an element can be; infinite if there is none.
+    /// Rounds a number to the element type. The result is infinite if the number is out of range.
     pub fn rounded(self, value: f32) -> f32 {
         match self {
             Dense::Vector => value,
@@ -83,7 +83,7 @@ impl Dense {
         }
     }
 
-    /// A dimension count that a value can have.
+    /// Checks that a number of dimensions is valid for this type.
     pub fn check_dim(self, dim: usize) -> Result<()> {
         if dim < 1 {
             return Err(self.no_dimension());
@@ -94,7 +94,7 @@ impl Dense {
         Ok(())
     }
 
-    /// A number that an element can be.
+    /// Checks that a number is a valid element.
     pub fn check_element(self, value: f32) -> Result<()> {
         check_element(self.name(), value)
     }
@@ -118,7 +118,7 @@ impl Dense {
     }
 }
 
-/// A dimension count that a vector can have.
+/// Checks that a number of dimensions is valid for a `vector`.
 pub fn check_dim(dim: usize) -> Result<()> {
     Dense::Vector.check_dim(dim)
 }

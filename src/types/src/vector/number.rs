@@ -2,7 +2,7 @@
 
 /// A number at the front of some text.
 pub(super) struct Number {
-    /// Where the text goes on.
+    /// The offset just after the number.
     pub end: usize,
     /// The number's value: infinite or zero if it does not fit.
     pub value: f32,
@@ -144,14 +144,14 @@ fn decimal_end(bytes: &[u8], at: usize) -> Option<usize> {
     (count > 0).then(|| exponent_end(bytes, end, *b"eE"))
 }
 
-/// `1f.8p3` after its `0x`: where it ends, its size, whether a digit is not zero.
+/// Parses `1f.8p3` after its `0x`. Returns the end offset, the magnitude, and whether any digit is nonzero.
 fn hexadecimal(bytes: &[u8], start: usize) -> Option<(usize, f64, bool)> {
     let (mut at, mut mantissa, mut scale, mut count, mut point) = (start, 0.0_f64, 0_i32, 0_u32, false);
     while let Some(byte) = bytes.get(at) {
         match (byte, char::from(*byte).to_digit(16)) {
             (b'.', _) if !point => point = true,
             (_, Some(digit)) => {
-                // Past what the mantissa holds only the size matters.
+                // Digits beyond the mantissa's capacity affect only the magnitude.
                 if mantissa < 1e18 {
                     mantissa = mantissa * 16.0 + f64::from(digit);
                     scale -= if point { 4 } else { 0 };
@@ -177,7 +177,7 @@ fn hexadecimal(bytes: &[u8], start: usize) -> Option<(usize, f64, bool)> {
     Some((end, if mantissa == 0.0 { 0.0 } else { value }, mantissa != 0.0))
 }
 
-/// An integer as C's `strtol` reads one, whitespace before it included, held inside i32; where it ends.
+/// Parses an integer as C's `strtol` does, after any whitespace. Returns the value, clamped to i32, and the end offset.
 pub(super) fn read_integer(bytes: &[u8], start: usize) -> Option<(i32, usize)> {
     let at = skip_space(bytes, start);
     let negative = bytes.get(at) == Some(&b'-');

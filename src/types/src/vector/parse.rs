@@ -13,7 +13,7 @@ pub fn parse(text: &str) -> Result<Vec<f32>> {
 }
 
 impl Dense {
-    /// Reads `[1,2.5,-3e4]` and appends its elements to `values`; how many they are, which must be `dim` if that is given.
+    /// Parses `[1,2.5,-3e4]` and appends its elements to `values`. Returns their number, which must equal `dim` if that is given.
     pub fn parse(self, text: &str, dim: Option<u16>, values: &mut Vec<f32>) -> Result<usize> {
         let bytes = text.as_bytes();
         let mut at = skip_space(bytes, 0);
@@ -57,7 +57,7 @@ impl Dense {
         Ok((value, number.end))
     }
 
-    /// Reads the binary form and appends its elements to `values`; how many they are.
+    /// Reads the binary form and appends its elements to `values`. Returns their number.
     pub fn read(self, bytes: &[u8], dim: Option<u16>, values: &mut Vec<f32>) -> Result<usize> {
         let [dim_high, dim_low, unused_high, unused_low, items @ ..] = bytes else { return Err(too_short()) };
         // The dimension is a signed word.

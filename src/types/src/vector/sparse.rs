@@ -8,7 +8,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 
 const NAME: &str = "sparsevec";
 
-/// Reads `{1:1.5,3:2}/5` (positions from 1) into the bytes of [`quiver_base::sparse`]. `dim`: what the column wants.
+/// Parses `{1:1.5,3:2}/5` (positions from 1) into the bytes of [`quiver_base::sparse`]. `dim` is the column's dimension.
 pub fn parse_sparse(text: &str, dim: Option<u32>) -> Result<Vec<u8>> {
     let bytes = text.as_bytes();
     let error = || syntax(NAME, text);
@@ -33,7 +33,7 @@ pub fn parse_sparse(text: &str, dim: Option<u32>) -> Result<Vec<u8>> {
         return Err(error().with_detail("Junk after closing."));
     }
     let found = check_dim(found, dim)?;
-    // Stable, so that of two elements at one place the first is looked at first, as it does not matter which.
+    // The sort is stable, although the order of two elements with the same index does not matter.
     elements.sort_by_key(|(index, _)| *index);
     finish(found, &elements)
 }
@@ -74,7 +74,7 @@ pub fn read_sparse(bytes: &[u8], dim: Option<u32>) -> Result<Vec<u8>> {
     };
     let (found, nnz, unused) =
         (i32::from_be_bytes(word(0)?), i32::from_be_bytes(word(1)?), i32::from_be_bytes(word(2)?));
-    // The checks come in pgvector's order: the dimension itself, the elements, what the column wants.
+    // The checks are in pgvector's order: the dimension, the elements, and then the column's declared dimension.
     check_dim(found, None)?;
     let Ok(nnz) = usize::try_from(nnz) else {
         return Err(data_error("sparsevec cannot have negative number of elements"));
