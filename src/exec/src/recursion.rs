@@ -209,13 +209,13 @@ fn reading(
     Ok(changed?.data)
 }
 
-/// A query that runs.
+/// The state of a running recursive query.
 struct Steps {
     exec: RecursionExec,
     task: Arc<TaskContext>,
     /// The rows of finished steps that have not been returned.
     ready: std::vec::IntoIter<RecordBatch>,
-    /// What the step that is on makes.
+    /// The output of the current step.
     made: BoxStream<'static, Result<RecordBatch>>,
     /// How many steps run before their rows are returned. It doubles, so that a LIMIT wastes no more steps than it needs.
     steps_together: usize,
@@ -289,7 +289,7 @@ impl Steps {
     }
 }
 
-/// Rows that UNION gives once.
+/// The rows seen so far, by which UNION removes duplicates.
 struct Seen {
     schema: SchemaRef,
     /// It is made for the first rows, which show the types of their keys.

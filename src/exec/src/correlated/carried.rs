@@ -1,4 +1,4 @@
-//! Rewrites a subquery that reads no table into one over many outer rows: each of its nodes carries their columns behind its own.
+//! Rewrites a subquery that reads no table to run for many outer rows. Each node carries the outer columns after its own.
 
 use super::grouped::of_no_rows;
 use super::is_volatile;
@@ -60,7 +60,7 @@ fn is_set_operation(join: &Join) -> bool {
 
 /// The outer rows that a subquery is rewritten for.
 pub(super) struct Carried<'a> {
-    /// Placeholders, and columns.
+    /// The names of the placeholders, which are also the names of the carried columns.
     pub(super) names: &'a [String],
     pub(super) schema: DFSchemaRef,
     pub(super) source: Arc<dyn TableSource>,
@@ -85,13 +85,13 @@ impl Carried<'_> {
         rows.join_on(LogicalPlan::Projection(numbers), JoinType::LeftSemi, [is_among])?.build()
     }
 
-    /// The columns of a node, then those of the outer rows, out of a plan that has them.
+    /// Projects a plan to the columns of `node`, followed by the carried columns.
     fn columns_of(&self, node: &DFSchema, plan: LogicalPlan) -> Result<LogicalPlan> {
         let columns = node.columns().into_iter().map(Expr::Column).chain(self.columns()).collect();
         Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?))
     }
 
-    /// The subquery over all outer rows; `None` if it reads tables, or has to see the inner rows of one outer row by themselves.
+    /// Rewrites the subquery for all outer rows. Returns `None` if it reads tables, or must process each outer row separately.
     pub(super) fn of(&self, subquery: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         if !reads_no_table(subquery) {
             return Ok(None);
@@ -289,7 +289,7 @@ impl Carried<'_> {
         }))
     }
 
-    /// The rows that a limit leaves of those of each outer row.
+    /// Applies a limit to the inner rows of each outer row separately.
     fn limited(&self, limit: &Limit) -> Result<Option<LogicalPlan>> {
         let (SkipType::Literal(skip), FetchType::Literal(fetch)) =
             (limit.get_skip_type()?, limit.get_fetch_type()?)
@@ -297,7 +297,7 @@ impl Carried<'_> {
             return Ok(None);
         };
         let (input, order) = match limit.input.as_ref() {
-            // The keys of a sort below may be no columns up here.
+            // The keys of a sort below may not be available as columns here.
             above @ (LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)) => {
                 let limited = |input| {
                     Ok(Transformed::yes(LogicalPlan::Limit(Limit {
@@ -318,7 +318,7 @@ impl Carried<'_> {
         self.columns_of(input.schema(), LogicalPlan::Filter(left)).map(Some)
     }
 
-    /// The rows in an order, with one more column: the number of each among those of its outer row.
+    /// Sorts the rows and adds a column that numbers them within their outer row.
     fn numbered(&self, rows: Arc<LogicalPlan>, order: &[SortExpr], name: &str) -> Result<LogicalPlan> {
         let number =
             row_number_within(row_number(), with_equal_zeros(self.bound_keys(order)?, rows.schema())?)
@@ -331,7 +331,7 @@ impl Carried<'_> {
         Ok(LogicalPlan::Sort(Sort { expr, input: Arc::new(numbered), fetch: None }))
     }
 
-    /// The rows of VALUES, a branch of a union for each.
+    /// Rewrites VALUES as a union with one branch for each row.
     fn values(&self, plan: &LogicalPlan, values: &Values) -> Result<LogicalPlan> {
         let names = NamePreserver::new(plan);
         let typed = |(expr, field): (&Expr, &FieldRef)| {
@@ -351,7 +351,7 @@ impl Carried<'_> {
         self.appended(&values.schema, branches)
     }
 
-    /// Rows of several plans, whose columns are then called as `schema` has them.
+    /// The union of several plans, with the column names of `schema`.
     fn appended(&self, schema: &DFSchema, branches: Vec<LogicalPlan>) -> Result<LogicalPlan> {
         let branch = |plan: LogicalPlan| {
             let own = plan.schema().columns().into_iter().zip(schema.columns());
@@ -408,7 +408,7 @@ impl Carried<'_> {
         Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(groups))?))
     }
 
-    /// The groups of each outer row.
+    /// Rewrites an aggregate to group within each outer row.
     fn aggregate(
         &self,
         plan: &LogicalPlan,
@@ -424,7 +424,7 @@ impl Carried<'_> {
         }
         let (grouped, own) =
             (Aggregate::try_new(input, vec![row_number()], calls)?, aggregate.schema.columns());
-        // Without groups there is a row for each outer one, also for one without rows.
+        // Without GROUP BY, each outer row has a result, even if it has no inner rows.
         let of_nothing = aggregate.aggr_expr.iter().map(|expr| match expr.clone().unalias() {
             Expr::AggregateFunction(call) if is_collected(call.func.name()) => Some(ScalarValue::Null),
             call => of_no_rows(&call),

@@ -1,5 +1,5 @@
-//! Correlated subqueries that give one row, as joins with groups: `(SELECT max(x) FROM b WHERE b.k = a.k)` is the maximum of each `k`
-//! of `b`, found by the `k` of `a`. Conditions must say that a column of the outer row equals something of the inner row.
+//! Rewrites correlated subqueries that return one row as joins with groups. `(SELECT max(x) FROM b WHERE b.k = a.k)` computes the
+//! maximum for each `b.k` and joins on `a.k`. Each condition must equate an outer value with an expression over the inner row.
 
 use super::flat::{Asked, Flat, column, flat, joined, name, over};
 use crate::expressions::distances::is_distance;
@@ -21,10 +21,10 @@ use datafusion::logical_expr::{
 };
 use std::sync::{Arc, LazyLock};
 
-/// An outer plan joined to the groups, and what the subquery's columns are there.
+/// The outer plan joined to the groups, and the subquery's columns as expressions over that join.
 pub(super) type Joined = (LogicalPlan, Vec<Expr>);
 
-/// The subquery's only row beside each row of `outer`. `None` if it is not of that kind.
+/// Joins the subquery's only row to each row of `outer`. Returns `None` if the subquery has another shape.
 pub(super) fn only_row(outer: &LogicalPlan, subquery: &LogicalPlan, prefix: &str) -> Result<Option<Joined>> {
     match aggregated(subquery) {
         Some((outputs, aggregate)) => of_aggregate(outer, outputs, aggregate, prefix),
@@ -32,7 +32,8 @@ pub(super) fn only_row(outer: &LogicalPlan, subquery: &LogicalPlan, prefix: &str
     }
 }
 
-/// The subquery's value beside each row of `outer`: 21000 where it has several. `None` if it is not of that kind.
+/// Joins the subquery's value to each row of `outer`. Several rows raise error 21000 at run time. Returns `None` if the
+/// subquery has another shape.
 pub(super) fn only_value(
     outer: &LogicalPlan,
     subquery: &LogicalPlan,
@@ -44,7 +45,7 @@ pub(super) fn only_value(
     let Some(Wanted { value, order, first, plan }) = wanted(subquery) else { return Ok(None) };
     let Some(rows) = flat(plan, Asked::Rows) else { return Ok(None) };
     let source = rows.source.schema().clone();
-    // All rows that have a key are looked at, whether an outer row has it or not: there must be nothing to fail.
+    // The rows of every key are evaluated, even if no outer row has that key, so nothing may fail.
     let over_source = |expr: &Expr| {
         let found = over(expr, plan.schema(), &rows.outputs).filter(|expr| !expr.contains_outer());
         found.filter(|expr| failure(expr, &source) < Failure::Common && !is_distance(expr))
@@ -70,7 +71,7 @@ pub(super) fn only_value(
     Ok(Some((plan, vec![value])))
 }
 
-/// An aggregate without groups under projections: what these give over its columns, and the aggregate.
+/// Matches an ungrouped aggregate below projections. Returns their outputs over the aggregate's columns, and the aggregate.
 fn aggregated(plan: &LogicalPlan) -> Option<(Vec<Option<Expr>>, &Aggregate)> {
     match plan {
         LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => {
@@ -130,7 +131,7 @@ fn of_aggregate(
     Ok(Some((plan, outputs.collect::<Result<_>>()?)))
 }
 
-/// Whether an aggregate may show the order that its rows are sorted in.
+/// Whether an aggregate's result may depend on the order of its input.
 fn collects_in_order(aggregate: &Aggregate) -> bool {
     let shows = |expr: &Expr| match expr.clone().unalias() {
         Expr::AggregateFunction(function) => !matches!(
@@ -152,7 +153,7 @@ fn collects_in_order(aggregate: &Aggregate) -> bool {
     aggregate.aggr_expr.iter().any(shows) && aggregate.input.exists(sorted).unwrap_or(true)
 }
 
-/// What an aggregate gives for no rows; `None` if that is not known.
+/// The result of an aggregate over no rows, or `None` if that is unknown.
 pub(super) fn of_no_rows(expr: &Expr) -> Option<ScalarValue> {
     const NULL: [&str; 23] = [
         "array_agg",
@@ -195,12 +196,12 @@ fn is_safe(aggregate: &Expr, source: &DFSchema) -> bool {
     parts.all(|part| !part.contains_outer() && failure(part, source) < Failure::Common)
 }
 
-/// What a subquery's value is.
+/// Describes how a subquery's value is chosen.
 struct Wanted<'a> {
-    /// Over `plan`.
+    /// The value, over `plan`.
     value: Expr,
     plan: &'a LogicalPlan,
-    /// That of the first row by an order; else of the only one.
+    /// Whether the value comes from the first row in `order`, rather than from the only row.
     first: bool,
     order: Vec<Sort>,
 }
@@ -213,7 +214,7 @@ fn wanted(subquery: &LogicalPlan) -> Option<Wanted<'_>> {
         return Some(whole);
     }
     let (under, value) = match limit.input.as_ref() {
-        // What is sorted by may be gone above the sort.
+        // The sort keys may have been projected away above the sort.
         LogicalPlan::Projection(list) => (&list.input, list.expr.first()?.clone().unalias()),
         other => (&limit.input, column(other)?),
     };
@@ -223,7 +224,7 @@ fn wanted(subquery: &LogicalPlan) -> Option<Wanted<'_>> {
     })
 }
 
-/// `outer` with the aggregates of its group; NULLs where there is none. `None` if the conditions are no keys.
+/// Left-joins `outer` to the aggregates of its groups. Returns `None` if the conditions cannot serve as join keys.
 fn left_join(outer: &LogicalPlan, rows: Flat, aggregates: Vec<Expr>, prefix: &str) -> Result<Option<Joined>> {
     if rows.may_fail {
         return Ok(None);
@@ -262,7 +263,7 @@ fn left_join(outer: &LogicalPlan, rows: Flat, aggregates: Vec<Expr>, prefix: &st
     Ok(Some((LogicalPlan::Join(join), columns)))
 }
 
-/// The sides of an equation of the outer row and the inner one. Floats are none: two zeros are equal, and not one group.
+/// The outer and inner sides of an equality. Floats cannot be keys, because 0 and -0 are equal but form different groups.
 fn key(condition: Expr, source: &DFSchema) -> Option<(Expr, Expr)> {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return None };
     let (of_outer, of_source) = match (left.any_column_refs(), right.any_column_refs()) {
@@ -276,7 +277,7 @@ fn key(condition: Expr, source: &DFSchema) -> Option<(Expr, Expr)> {
     is_key.then_some((of_outer, of_source))
 }
 
-/// Says of a count that it is one; 21000 if it is more.
+/// The function that checks that a count is at most one, and raises error 21000 otherwise.
 static ONE_ROW: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
     let signature = Signature::exact(vec![DataType::Int64], Volatility::Immutable);
     Arc::new(ScalarUDF::new_from_impl(OneRow { signature }))

@@ -26,12 +26,12 @@ pub(crate) use join::{first_for_each, for_one_row, referring, with_outer_row};
 pub(crate) use on_demand::SubqueriesOnDemand;
 pub(crate) use rule::{CorrelatedToJoins, FiltersBeforeSubqueries};
 
-/// The columns of rows further out that a subquery reads, be it in a subquery of its own.
+/// The outer columns that a subquery reads, including those that its own subqueries read.
 pub fn outer_columns(subquery: &LogicalPlan) -> Vec<Column> {
     scope::free(subquery)
 }
 
-/// Whether a subquery reads a row further out, be it in a subquery of its own.
+/// Whether a subquery, or one of its own subqueries, reads an outer column.
 pub fn is_correlated(subquery: &LogicalPlan) -> bool {
     !scope::free(subquery).is_empty()
 }
@@ -56,22 +56,22 @@ use std::sync::atomic::{AtomicU64, Ordering as AtomicOrdering};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LateralApply {
     pub(crate) outer: LogicalPlan,
-    /// With placeholder `names[i]` for the outer row's value of `bindings[i]`. Not an input: rules that look through inputs
-    /// would take its columns for the outer's.
+    /// The inner query, with placeholder `names[i]` for the outer row's value of `bindings[i]`. It is not an input of the node,
+    /// because rules that walk the inputs would mistake its columns for outer columns.
     pub(crate) inner: Arc<LogicalPlan>,
-    /// Names of the placeholders, one a binding.
+    /// The names of the placeholders, one for each binding.
     pub(crate) names: Vec<String>,
     pub(crate) bindings: Vec<Expr>,
     pub(crate) gives: Gives,
-    /// Outer rows for which it does not hold have no inner ones, and the inner query does not run for them. Over `outer`.
+    /// A condition over `outer`. An outer row that fails it has no inner rows, and the inner query does not run for it.
     pub(crate) when: Option<Expr>,
-    /// The inner query for many outer rows, if it is of that kind. Known once both are optimised.
+    /// The form of the inner query that handles many outer rows at a time, if it has one. It is set during optimisation.
     pub(crate) batched: Option<BatchedQuery>,
     is_optimized: bool,
     pub(crate) schema: DFSchemaRef,
 }
 
-/// What stands beside an outer row.
+/// The result that is appended to each outer row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Gives {
     /// Each inner row; without one the outer row is left out.
@@ -85,7 +85,7 @@ pub(crate) enum Gives {
 }
 
 impl LateralApply {
-    /// `inner` reads the rows of `outer` by references. `schema`: of both side by side.
+    /// Builds a lateral join. `inner` reads `outer` through outer references, and `schema` has the columns of both.
     fn of_rows(
         outer: LogicalPlan,
         inner: LogicalPlan,
@@ -165,7 +165,7 @@ impl LateralApply {
         &self.inner
     }
 
-    /// With the queries for outer rows optimised.
+    /// A copy of the node with its inner queries optimised.
     pub(crate) fn optimized(
         &self,
         optimize: impl Fn(&LogicalPlan) -> Result<LogicalPlan>,
@@ -202,7 +202,7 @@ pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
     has_call(plan, true, crate::expressions::effects::may_change)
 }
 
-/// Whether a query with slots reads one of these parameters, be it in a subquery of its own.
+/// Whether a query with slots, or one of its subqueries, reads one of these parameters.
 pub(crate) fn reads_parameters(plan: &LogicalPlan, names: &[String]) -> bool {
     let is_named =
         |part: &Expr| Ok(Param::of_call(part).is_some_and(|it| names.iter().any(|name| name == it.id())));
@@ -243,7 +243,8 @@ pub(crate) fn applied(node: &LogicalPlan) -> Option<&LateralApply> {
     }
 }
 
-/// A node with the queries changed that run for its rows, if there are any. `change` is told which placeholders are the rows' values.
+/// Applies `change` to the inner queries of a lateral node, and returns other nodes unchanged. `change` also receives the
+/// names of the placeholders that stand for outer values.
 pub(crate) fn with_queries_of_rows(
     node: LogicalPlan,
     change: &mut dyn FnMut(LogicalPlan, &[String]) -> Result<LogicalPlan>,
@@ -296,16 +297,16 @@ impl UserDefinedLogicalNodeCore for LateralApply {
         Ok(LateralApply { outer, bindings: exprs, when, schema: Arc::new(schema), ..self.clone() })
     }
 
-    /// Of the outer row's columns those that are wanted above; what the bindings read comes by itself.
+    /// The outer columns that the operators above need. DataFusion adds those that the bindings read.
     fn necessary_children_exprs(&self, output_columns: &[usize]) -> Option<Vec<Vec<usize>>> {
         let outer = self.outer.schema().fields().len();
         Some(vec![output_columns.iter().copied().filter(|at| *at < outer).collect()])
     }
 }
 
-/// The subquery with placeholders for the outer row's columns, and which columns those are.
+/// Replaces a subquery's outer references with placeholders. Also returns their names and the columns that they stand for.
 fn template(subquery: LogicalPlan, outer: &DFSchema) -> Result<(LogicalPlan, Vec<String>, Vec<Expr>)> {
-    // Templates lie within templates: no two have a placeholder in common.
+    // Templates can be nested, so each needs placeholder names of its own.
     static TEMPLATES: AtomicU64 = AtomicU64::new(0);
     let template = TEMPLATES.fetch_add(1, AtomicOrdering::Relaxed);
     let mut bindings: Vec<Expr> = Vec::new();
@@ -327,7 +328,7 @@ fn bind(bindings: &mut Vec<Expr>, column: &Column) -> usize {
     })
 }
 
-/// The placeholder that stands for a binding. Not a number, so that it is none of the statement's parameters.
+/// The name of a binding's placeholder. It is not a number, so it cannot collide with the statement's parameters.
 fn placeholder(template: u64, index: usize) -> String {
     format!("{OUTER_PREFIX}{template}_{index}")
 }
@@ -343,7 +344,7 @@ pub(crate) fn is_outer_value(expr: &Expr) -> bool {
     }
 }
 
-/// The columns of one plan out of those of a wider one.
+/// Projects a wider plan to the columns of `schema`.
 pub(crate) fn columns_of(schema: &DFSchema, wider: LogicalPlan) -> Result<LogicalPlan> {
     if wider.schema().fields().len() == schema.fields().len() {
         return Ok(wider);

@@ -10,14 +10,14 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Subquery, Union, lit};
 use std::sync::Arc;
 
-/// The columns that `plan` reads of rows further out.
+/// The outer columns that `plan` reads.
 pub(super) fn free(plan: &LogicalPlan) -> Vec<Column> {
     let mut found = Vec::new();
     collect(plan, &mut found);
     found
 }
 
-/// Whether a plan reads no table, in subqueries neither.
+/// Whether neither a plan nor its subqueries read a table.
 pub(super) fn reads_no_table(plan: &LogicalPlan) -> bool {
     let scan = |node: &LogicalPlan| match node {
         LogicalPlan::TableScan(_) => Ok(TreeNodeRecursion::Stop),
@@ -57,7 +57,7 @@ pub(super) fn free_in(expr: &Expr, of: &LogicalPlan) -> Vec<Column> {
     found
 }
 
-/// The plan with `replace` of each reference to a row further out; `None` leaves one as it is.
+/// Replaces each outer reference of a plan with the result of `replace`. A result of `None` leaves the reference unchanged.
 pub(super) fn bound(
     plan: LogicalPlan,
     replace: &mut dyn FnMut(&Expr) -> Option<Expr>,
@@ -66,7 +66,7 @@ pub(super) fn bound(
 }
 
 struct Scopes<'a> {
-    /// Rows between a reference and those further out.
+    /// The schemas of the scopes between a reference and the outer query. Their names hide the outer ones.
     nearer: Vec<DFSchemaRef>,
     replace: &'a mut dyn FnMut(&Expr) -> Option<Expr>,
 }
@@ -88,7 +88,7 @@ impl Scopes<'_> {
         }
         let inputs: Vec<DFSchemaRef> =
             plan.inputs().into_iter().map(|input| input.schema().clone()).collect();
-        // What an aggregate gives is known to the nodes above by its text.
+        // The nodes above refer to an aggregate's results by their text, so names must be preserved.
         let names = NamePreserver::new(&plan);
         let filters = matches!(plan, LogicalPlan::Filter(_));
         let plan = plan.map_expressions(|expr| {
@@ -98,7 +98,7 @@ impl Scopes<'_> {
         with_own_schema(plan.data)
     }
 
-    /// An expression of a node whose inputs are such; `filters`: a condition.
+    /// Rewrites an expression of a node with these inputs. `filters` says that the expression is a filter's condition.
     fn expr(&mut self, expr: Expr, inputs: &[DFSchemaRef], filters: bool) -> Result<Expr> {
         let bound = expr.transform_down(|part| match part {
             Expr::OuterReferenceColumn(_, ref column) => {
@@ -115,7 +115,7 @@ impl Scopes<'_> {
             Expr::Exists(exists) => {
                 let subquery = self.subquery(exists.subquery, inputs)?;
                 let exists = Exists { subquery, ..exists };
-                // DataFusion knows what reads no outer row as a condition only.
+                // DataFusion supports an uncorrelated EXISTS only as a condition, not as a value.
                 let is_value = !filters && free(&exists.subquery.subquery).is_empty();
                 Ok(Transformed::yes(if is_value { counted(exists)? } else { Expr::Exists(exists) }))
             }
@@ -137,16 +137,16 @@ impl Scopes<'_> {
     }
 }
 
-/// A node whose schema is what its inputs and expressions say.
+/// Recomputes a node's schema from its inputs and expressions.
 pub(super) fn with_own_schema(plan: LogicalPlan) -> Result<LogicalPlan> {
     match plan {
-        // DataFusion leaves that of a union as it was.
+        // DataFusion does not recompute the schema of a union.
         LogicalPlan::Union(union) => Union::try_new_with_loose_types(union.inputs).map(LogicalPlan::Union),
         other => other.recompute_schema(),
     }
 }
 
-/// EXISTS as a comparison of a count.
+/// Rewrites EXISTS as a comparison of a count with zero.
 fn counted(exists: Exists) -> Result<Expr> {
     let plan = Arc::unwrap_or_clone(exists.subquery.subquery);
     let rows = count(lit(1)).alias("__rows");
@@ -155,8 +155,8 @@ fn counted(exists: Exists) -> Result<Expr> {
     Ok(if exists.negated { rows.eq(lit(0_i64)) } else { rows.gt(lit(0_i64)) })
 }
 
-/// A subquery whose list of outer columns is as its plan has them: DataFusion notes them once, when it plans a subquery, and not those
-/// of subqueries further in.
+/// Drops from a subquery's list of outer columns those that its plan no longer reads. DataFusion records the list once, when
+/// it plans the subquery, and leaves out the columns of nested subqueries.
 pub(super) fn current(subquery: Subquery) -> Subquery {
     let kept = free(&subquery.subquery);
     let is_free =
@@ -165,7 +165,7 @@ pub(super) fn current(subquery: Subquery) -> Subquery {
     Subquery { outer_ref_columns, ..subquery }
 }
 
-/// A node whose subqueries are [`current`]: one that holds a lateral join was noted to read what the join reads.
+/// Makes a node's subqueries [`current`]. A subquery with a lateral join was recorded as reading the join's outer columns.
 pub(super) fn with_current_subqueries(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut holds = false;
     plan.apply_expressions(|expr| {
@@ -196,7 +196,7 @@ pub(super) fn with_current_subqueries(plan: LogicalPlan) -> Result<LogicalPlan> 
     Ok(plan.data)
 }
 
-/// The right side of a lateral join; the plain plan once it reads no row further out.
+/// The right side of a lateral join, without its subquery wrapper if it no longer reads an outer row.
 pub(super) fn unwrapped(subquery: Subquery) -> LogicalPlan {
     match free(&subquery.subquery).is_empty() {
         true => Arc::unwrap_or_clone(subquery.subquery),

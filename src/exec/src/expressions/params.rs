@@ -29,8 +29,8 @@ impl Slots {
     }
 }
 
-/// Values that a plan's first run is expected to have, while it is planned: how many rows they let through says which side of a join is the smaller one. In
-/// the slots they would become a part of the plan.
+/// The parameter values that a plan's first run is expected to have. The planner uses their selectivity to find the smaller
+/// side of a join. They are kept outside the slots, where they would be folded into the plan.
 #[derive(Debug)]
 pub(crate) struct Expected {
     pub(crate) slots: Arc<Slots>,
@@ -38,7 +38,7 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    /// Does something with the values in their slots.
+    /// Calls `act` with the values temporarily in their slots.
     pub(crate) fn with<T>(&self, act: impl FnOnce() -> T) -> T {
         self.slots.fill(self.values.clone());
         let done = act();
@@ -58,15 +58,15 @@ pub(crate) struct Param {
 }
 
 impl Param {
-    /// A call that gives the value at a place.
+    /// A call that returns the value of slot number `place`.
     pub(crate) fn call(id: String, place: usize, field: FieldRef, slots: Arc<Slots>) -> Expr {
-        // Stable: it is one value throughout a run. What folds such calls has been over the plan before.
+        // The value is stable throughout a run. The pass that folds stable calls has already seen the plan.
         let signature = Signature::nullary(Volatility::Stable);
         let param = Param { id, place, field, slots, signature };
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(ScalarUDF::new_from_impl(param)), vec![]))
     }
 
-    /// `$1`.
+    /// The parameter's name, such as `$1`.
     pub(crate) fn id(&self) -> &str {
         &self.id
     }
@@ -80,7 +80,7 @@ impl Param {
         })
     }
 
-    /// Of a call in a logical plan.
+    /// The parameter that a call in a logical plan reads.
     pub(crate) fn of_call(expr: &Expr) -> Option<&Param> {
         match expr {
             Expr::ScalarFunction(call) => call.func.inner().downcast_ref(),
@@ -88,17 +88,17 @@ impl Param {
         }
     }
 
-    /// Of a call in a physical plan.
+    /// The parameter that a call in a physical plan reads.
     pub(crate) fn of(expr: &Arc<dyn PhysicalExpr>) -> Option<&Param> {
         expr.downcast_ref::<ScalarFunctionExpr>()?.fun().inner().downcast_ref()
     }
 
-    /// What it stands for in this run.
+    /// The parameter's value in this run, as a literal.
     pub(crate) fn literal(&self) -> DfResult<Arc<dyn PhysicalExpr>> {
         Ok(Arc::new(Literal::new_with_metadata(self.value()?, self.metadata())))
     }
 
-    /// The type that its place wants.
+    /// The type that the parameter's context requires.
     pub(crate) fn field(&self) -> &FieldRef {
         &self.field
     }
@@ -112,13 +112,13 @@ impl Param {
         self.field.data_type()
     }
 
-    /// Where its values come from: a way to read the value of a later run.
+    /// A handle that reads the parameter's value in later runs.
     pub(crate) fn reader(&self) -> ParamReader {
         ParamReader { slots: self.slots.clone(), place: self.place }
     }
 }
 
-/// Reads a parameter's value in the run that is on.
+/// Reads a parameter's value in the current run.
 #[derive(Clone, Debug)]
 pub(crate) struct ParamReader {
     slots: Arc<Slots>,
@@ -126,7 +126,7 @@ pub(crate) struct ParamReader {
 }
 
 impl ParamReader {
-    /// NULL if no run is on.
+    /// The value, or NULL if the plan is not running.
     pub(crate) fn value(&self) -> ScalarValue {
         self.slots.0.read().get(self.place).cloned().flatten().unwrap_or(ScalarValue::Null)
     }

@@ -21,19 +21,19 @@ use datafusion::physical_expr::simplifier::PhysicalExprSimplifier;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use std::sync::Arc;
 
-/// What there is to do for a predicate once values are known.
+/// The work that a predicate needs once its run-time values are known.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Unknowns {
-    /// There are parameters or subqueries.
+    /// Whether it has parameters or subqueries.
     any: bool,
-    /// A cast that may fall away, or what needs no row to be worked out.
+    /// Whether it has a cast that may become redundant, or a part that can be evaluated without a row.
     folds: bool,
-    /// Lists with such items.
+    /// Whether it has lists with parameters or subqueries among their items.
     lists: bool,
 }
 
 impl Unknowns {
-    /// What is in a predicate.
+    /// Analyses a predicate.
     pub(crate) fn of(predicate: &Arc<dyn PhysicalExpr>) -> Result<Unknowns> {
         let any = has_unknowns(predicate)?;
         let folds = any && predicate.exists(may_fold)?;
@@ -41,12 +41,12 @@ impl Unknowns {
         Ok(Unknowns { any, folds, lists })
     }
 
-    /// Whether there are any.
+    /// Whether the predicate has parameters or subqueries.
     pub(crate) fn any(self) -> bool {
         self.any
     }
 
-    /// The predicate with values, over columns of `schema`. Scalar subqueries must have run.
+    /// Substitutes the values into a predicate over `schema` and simplifies it. Scalar subqueries must have run.
     pub(crate) fn resolve(
         self,
         predicate: &Arc<dyn PhysicalExpr>,
@@ -81,7 +81,8 @@ fn widened_param(expr: &Arc<dyn PhysicalExpr>) -> Option<(&Param, &DataType)> {
     (is_plain && widens(param.field().data_type(), cast.cast_type())).then_some((param, cast.cast_type()))
 }
 
-/// Casts, expressions over unknowns alone, and AND and OR with one at a side.
+/// Whether an expression may simplify once values are known: a cast, an expression over unknowns only, or an AND, OR or
+/// CASE with an unknown operand.
 fn may_fold(expr: &Arc<dyn PhysicalExpr>) -> Result<bool> {
     if widened_param(expr).is_some() {
         return Ok(false);
@@ -103,8 +104,7 @@ fn has_unknown_items(expr: &Arc<dyn PhysicalExpr>) -> Result<bool> {
     list.list().iter().try_fold(false, |found, item| Ok(found || has_unknowns(item)?))
 }
 
-/// The expression with what is known once the plan runs as literals: parameters, and the results of uncorrelated scalar
-/// subqueries, which have run by now.
+/// Replaces parameters and uncorrelated scalar subqueries with literals of their values. The subqueries must have run.
 pub(crate) fn with_values(expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
     let nothing = RecordBatch::new_empty(Arc::new(Schema::empty()));
     let resolved = expr.transform_down(|expr| {
@@ -130,14 +130,14 @@ pub(crate) fn with_values(expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn Physica
     Ok(resolved.data)
 }
 
-/// What an expression without columns is in this run.
+/// Evaluates an expression without columns for the current run.
 pub(crate) fn without_rows(expr: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> {
     if let Some(param) = Param::of(expr) {
         return param.value();
     }
     let options = RecordBatchOptions::new().with_row_count(Some(1));
     let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
-    // There is nothing to look for in what has no parts.
+    // An expression without children has nothing to substitute.
     let expr = if expr.children().is_empty() { expr.clone() } else { with_values(expr.clone())? };
     match expr.evaluate(&row)? {
         ColumnarValue::Scalar(value) => Ok(value),
@@ -145,7 +145,7 @@ pub(crate) fn without_rows(expr: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> 
     }
 }
 
-/// Casts are taken off columns that are compared with literals, what has no columns is worked out, and branches that decide nothing fall away.
+/// Removes casts from columns that are compared with literals, folds constants, and drops branches that cannot matter.
 fn folded(expr: Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn PhysicalExpr>> {
     // DataFusion's simplifier would forget the types that Arrow lacks, so no call of constants may be left for it.
     let labelled = expr.transform_up(|expr| {
@@ -168,13 +168,13 @@ fn labelled_constant(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<Ar
     Some(Arc::new(Literal::new_with_metadata(value, labels)))
 }
 
-/// What is left of a CASE, AND or OR with a condition that is known.
+/// Simplifies a CASE, AND or OR that has a constant condition.
 fn decided(expr: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
     if let Some(case) = expr.downcast_ref::<CaseExpr>() {
         return chosen_branch(case);
     }
     let binary = expr.downcast_ref::<BinaryExpr>()?;
-    // What decides alone, whatever the other side is.
+    // This value decides the result, whatever the other side is.
     let decides = match binary.op() {
         Operator::And => false,
         Operator::Or => true,
@@ -206,7 +206,7 @@ fn chosen_branch(case: &CaseExpr) -> Option<Arc<dyn PhysicalExpr>> {
     case.else_expr().cloned()
 }
 
-/// Lists whose items have become literals are looked up in sets, as those of constants are, and not compared item by item.
+/// Turns lists whose items have become literals into set lookups, as planning does for constant lists.
 fn with_sets(expr: Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn PhysicalExpr>> {
     let looked_up = expr.transform(|expr| {
         if let Some(set) = OneOf::with_set(&expr, schema)? {
@@ -228,8 +228,8 @@ fn with_sets(expr: Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn Phy
 
 type Listed = (Arc<dyn PhysicalExpr>, Vec<Arc<dyn PhysicalExpr>>);
 
-/// A list of literals over a column that was widened for it, over the column itself, so that an index of it serves. Items that no value of the
-/// column can equal are left out; `None` if that are all, or it is another list.
+/// Rewrites a list of literals over a widened column as a list over the column itself, so that its index can be used. Items
+/// that the column cannot hold are left out. Returns `None` if no item remains, or if the list has another form.
 fn without_cast(list: &InListExpr, schema: &Schema) -> Result<Option<Listed>> {
     let Some(cast) = list.expr().downcast_ref::<CastExpr>() else { return Ok(None) };
     let ty = cast.expr().data_type(schema)?;
@@ -246,7 +246,7 @@ fn without_cast(list: &InListExpr, schema: &Schema) -> Result<Option<Listed>> {
     Ok((!items.is_empty()).then(|| (cast.expr().clone(), items)))
 }
 
-/// A value as one of another type; NULL if that is a narrower one of whole numbers and has no such value.
+/// Casts a value to `ty`. The result is NULL if `ty` is a narrower integer type that cannot hold the value.
 pub(crate) fn narrowed(value: &ScalarValue, ty: &DataType) -> Result<ScalarValue> {
     let from = value.data_type();
     if from == *ty {
@@ -328,7 +328,7 @@ mod tests {
             Arc::new(InListExpr::try_new(i.clone(), items, false, &schema).unwrap())
         };
         let (set, plain) = (list(vec![lit(1), lit(2)]), list(vec![lit(1), i.clone()]));
-        // A list that has lost its set, as one whose items were parameters.
+        // A list without its set, like a list whose items were parameters.
         let without = plain.clone().with_new_children(vec![i.clone(), lit(1), lit(2)]).unwrap();
         assert_ne!(without.to_string(), set.to_string());
         assert_eq!(with_sets(without, &schema).unwrap().to_string(), set.to_string());

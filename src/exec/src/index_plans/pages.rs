@@ -54,7 +54,7 @@ use std::sync::Arc;
 const CANDIDATES_MAX: usize = 4_000;
 const CANDIDATES_PER_ROW: usize = 16;
 
-/// The rule.
+/// The rule that plans pages in rounds.
 #[derive(Debug)]
 pub(crate) struct PagesInRounds;
 

@@ -48,19 +48,20 @@ use quiver_types::{from_datafusion, to_datafusion};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// What a run is given.
+/// The context of an inline run.
 pub(crate) struct Run<'a> {
     pub(crate) context: &'a Arc<QueryContext>,
     pub(crate) memory: &'a Arc<dyn MemoryPool>,
-    /// For operators that cannot do without.
+    /// Creates a task context, for the operators that need one.
     pub(crate) task: &'a dyn Fn() -> Arc<TaskContext>,
-    /// Set if the plan runs again and again with the same parameters.
+    /// The open index loops, if the plan runs repeatedly with the same parameters.
     pub(crate) loops: Option<&'a OpenLoops>,
     /// Gives the rows of operators that are built on this module, such as a recursion.
     pub(crate) others: fn(&Arc<dyn ExecutionPlan>, &Run<'_>) -> Option<Vec<RecordBatch>>,
 }
 
-/// All rows; `None` if the plan may take longer, or is to raise an error that its operators know better.
+/// Runs a plan inline and returns all its rows. Returns `None` if the plan may take longer, or if it meets an error that its
+/// regular operators must report.
 pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     if !run.context.methods.inline_execution {
         return Ok(None);
@@ -70,7 +71,7 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
         return scan.rows_inline(run.context.clone()).map_err(to_datafusion);
     }
     let is_single = |plan: &Plan| plan.output_partitioning().partition_count() == 1;
-    // Such an operator hands on what the first partition has, which is everything when rows are found inline.
+    // Such an operator passes on the first partition, which has all rows in an inline run.
     let handed_on = || match plan.children()[..] {
         [input] => Ok(rows(input, run)?.map(|rows| limited(rows, 0, plan.fetch()))),
         _ => Ok(None),
@@ -189,7 +190,7 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     let Some(with_values) = plan.downcast_ref::<SubqueriesExec>().map(|it| &it.parts) else {
         return Ok((run.others)(plan, run));
     };
-    // Those of the run before.
+    // Clear the results of the previous run.
     with_values.results().clear();
     for subquery in with_values.subqueries() {
         let Some(value) = value(&subquery.plan, run)? else { return Ok(None) };
@@ -198,7 +199,7 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     rows(with_values.input(), run)
 }
 
-/// Whether a merge has the rows of one sort, and not of branches that are sorted by themselves.
+/// Whether a merge reads the partitions of one sort, rather than branches that are sorted separately.
 fn sorts(merge: &Arc<dyn ExecutionPlan>) -> bool {
     let mut input = merge.children()[0];
     while matches!(role(input), Role::Projects | Role::Passes) {
@@ -207,7 +208,7 @@ fn sorts(merge: &Arc<dyn ExecutionPlan>) -> bool {
     input.is::<SortExec>()
 }
 
-/// What an operator with one input makes of its rows.
+/// Runs an operator with one input over rows that have already been found.
 fn over(
     found: Vec<RecordBatch>,
     plan: &Arc<dyn ExecutionPlan>,
@@ -236,7 +237,7 @@ fn filtered(filter: &FilterExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch
     }
 }
 
-/// A sort of few rows: those that a look-up finds, or that an index has in the order.
+/// Sorts a few rows, such as those that a lookup finds or that an index returns in order.
 fn sorted(
     input: &Arc<dyn ExecutionPlan>,
     order: &LexOrdering,
@@ -247,7 +248,7 @@ fn sorted(
     Ok(Some(vec![sort_batch(&concat_batches(&input.schema(), &found)?, order, fetch)?]))
 }
 
-/// Aggregates of few rows.
+/// Runs an aggregate over a few rows.
 fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     let Some(first) = over_raw_rows(aggregate) else { return Ok(None) };
     let is_plain = aggregate.group_expr().is_true_no_grouping() && first.group_expr().is_true_no_grouping();
@@ -274,7 +275,7 @@ fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<Rec
             }
             None => Cow::Borrowed(&found),
         };
-        // What is collected in an order is given its keys, too.
+        // An ordered aggregate also receives its sort keys.
         let args: Vec<_> = call
             .expressions()
             .into_iter()
@@ -296,7 +297,7 @@ fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<Rec
 
 /// A longer `generate_series` runs as a stream, and so do more rows from another part of the statement.
 pub(crate) const SOURCE_ROWS_MAX: usize = 1_000;
-/// Larger results are left to operators that count their memory.
+/// Larger results are left to operators that account for their memory.
 const JOINED_BYTES_MAX: usize = 16 << 20;
 /// How often an operator over rows in memory is asked to go on: it only pauses to let others have a turn.
 const POLLS_MAX: usize = 64;

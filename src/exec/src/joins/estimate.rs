@@ -30,13 +30,13 @@ const SAMPLED_ROWS_MIN: u64 = 2_000;
 const GUESSED_ROWS: f64 = 100.0;
 /// A side whose rows are a guess counts as at least this large when a join has to keep one side in memory.
 const GUESSED_ROWS_IN_MEMORY: f64 = 131_072.0;
-/// The share of rows that pass a condition of which nothing is known.
+/// The assumed selectivity of a condition about which nothing is known.
 const PASSING_SHARE: f64 = 0.25;
 
 /// The rows that an index is expected to find for one outer row of a join without an equality.
 const RANGE_ROWS: f64 = 10.0;
 
-/// What is expected of a plan.
+/// The estimated rows and cost of a plan.
 #[derive(Clone)]
 pub(super) struct Estimate {
     pub(super) rows: f64,
@@ -240,7 +240,7 @@ impl Estimator {
         sampled.unwrap_or(rows)
     }
 
-    /// Whether a join is cheaper with its sides exchanged, and its cost that way or as it is.
+    /// Whether a join is cheaper with its sides exchanged, and the lower of the two costs.
     pub(super) fn best_sides(&mut self, join: &Join) -> (bool, f64) {
         let own = self.cost(join);
         let swapped = (join.kind.supports_swap() && !join.is_null_aware).then(|| self.cost(&join.swapped()));
@@ -257,7 +257,7 @@ impl Estimator {
         }
         let entries = match join.kind {
             JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => self.pairs(join).min(outer.rows),
-            // A range may be narrow, and the join turns to a nested loop if it is not.
+            // A range may be narrow, and the join falls back to a nested loop if it is not.
             _ if join.on.is_empty() => self.pairs(join).min(outer.rows * RANGE_ROWS),
             _ => self.pairs(join),
         };
@@ -269,7 +269,7 @@ fn projected<T: Clone>(columns: &[T], projection: Option<&[usize]>) -> Rc<[T]> {
     projection.map_or_else(|| columns.into(), |kept| kept.iter().map(|at| columns[*at].clone()).collect())
 }
 
-/// The rows that an operator expects whatever its inputs are.
+/// An operator's own row estimate, if it has one that does not depend on its inputs.
 fn own_rows(plan: &Plan) -> Option<f64> {
     let unknown = |input: &Plan| Arc::new(Statistics::new_unknown(&input.schema()));
     let inputs: Vec<_> = plan.children().into_iter().map(unknown).collect();

@@ -36,13 +36,13 @@ pub use estimate::RowEstimates;
 use index_join::Access;
 use std::sync::Arc;
 
-/// From this many rows on, several tasks build a hash table, which is worth repartitioning both sides.
+/// With at least this many rows, a hash table is built by several tasks, which is worth repartitioning both sides.
 const PARTITIONED_ROWS_MIN: f64 = 2e6;
 
 /// A scan of up to this cost may be repeated.
 const SMALL_SCAN_COST: u64 = 10_000;
 
-/// The rule that orders joins and chooses their sides. It replaces DataFusion's, which knows neither indexes nor distinct values.
+/// The rule that orders joins and chooses their sides. It replaces DataFusion's, which ignores indexes and distinct values.
 #[derive(Debug)]
 pub(crate) struct PlanJoins(pub(crate) RuleSet);
 
@@ -128,7 +128,7 @@ pub(crate) struct Join {
     pub(crate) projection: Option<Arc<[usize]>>,
     /// Whether keys are compared as by IS NOT DISTINCT FROM.
     pub(crate) matches_nulls: bool,
-    /// Whether it implements NOT IN, which has to know of any NULL on its right side.
+    /// Whether the join implements NOT IN, whose result depends on any NULL on the right side.
     pub(crate) is_null_aware: bool,
 }
 

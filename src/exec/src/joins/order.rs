@@ -28,7 +28,7 @@ const RELATIONS_MAX: usize = 16;
 const COST_SHARE: f64 = 0.9;
 const SAVING_MIN: f64 = 1_000.0;
 
-/// Relations, a bit for each.
+/// A set of relations, with one bit for each.
 type Relations = u32;
 
 /// Returns the plan with each group of joins in a good order.
@@ -51,7 +51,7 @@ pub(super) fn reordered(plan: Plan, estimator: &mut Estimator) -> Result<Plan> {
     plan.map_children(|input| reordered(input, estimator).map(Transformed::yes)).data()
 }
 
-/// The written joins over other plans for their relations. It follows the same path as [`Graph::add`].
+/// Keeps the written join order, but replaces the plans of its relations. It follows the same path as [`Graph::add`].
 fn with_relations(
     plan: Plan,
     relations: &mut impl Iterator<Item = Part>,
@@ -270,7 +270,7 @@ impl Graph {
         Ok(Arc::new(ProjectionExec::try_new(outputs.collect::<Result<Vec<Output>>>()?, plan)?))
     }
 
-    /// The join of two parts by the conditions that read no other; `None` if they cannot be joined yet.
+    /// Joins two parts by the conditions that read no other part. Returns `None` if they cannot be joined yet.
     fn join(&self, left: &Part, right: &Part, open: &[Condition]) -> Result<Option<Join>> {
         let (kind, conditions) = match (&left.attachment, &right.attachment) {
             (None, None) => (JoinType::Inner, open),
@@ -297,7 +297,7 @@ impl Graph {
 }
 
 impl Part {
-    /// Drops the other columns, which later joins would copy for nothing.
+    /// Drops the columns that are not needed, which later joins would otherwise copy.
     fn with_only(mut self, needed: &BTreeSet<usize>) -> Result<Part> {
         let schema = self.plan.schema();
         let kept = schema.fields().iter().enumerate().filter(|(at, _)| needed.contains(&self.columns[*at]));
@@ -311,7 +311,7 @@ impl Part {
     }
 }
 
-/// An expression over the columns of all relations as one over those with these numbers.
+/// Rewrites an expression over the columns of all relations as an expression over the columns with these numbers.
 fn renumbered(expr: &Expression, columns: &[usize]) -> Result<Expression> {
     shifted(expr, |number| columns.iter().position(|it| *it == number).unwrap_or(usize::MAX))
 }

@@ -32,16 +32,17 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// Outer rows whose inner ones are put together in one batch.
+/// The number of outer rows whose inner rows are combined in one batch.
 pub(crate) const ROWS_AT_ONCE: usize = 512;
 
-/// The query that runs for each outer row. Its plans may hold this operator in turn.
+/// The query that runs for each outer row. Its plans may contain this operator again.
 pub(crate) trait InnerQuery: fmt::Debug + Send + Sync {
     /// The query for one outer row.
     fn for_one(&self) -> &LogicalPlan;
-    /// The query for many outer rows at once, if it has such a form.
+    /// The batched form of the query, which handles many outer rows in one run, if it has one.
     fn for_many(&self) -> Option<&LogicalPlan>;
-    /// The plan that a statement with this state would run for an outer row; `None` if it runs for many at once, or needs their values.
+    /// The plan that a statement with this state would run for one outer row. Returns `None` if the query runs batched, or if
+    /// planning needs the row's values.
     fn plan_for_row<'a>(
         &'a self,
         state: &'a SessionState,
@@ -50,20 +51,20 @@ pub(crate) trait InnerQuery: fmt::Debug + Send + Sync {
     fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns>;
 }
 
-/// Finds the inner rows of so many outer ones, which give the placeholders these values. One call at a time.
+/// Finds the inner rows for outer rows, given their values for the placeholders. Calls must not overlap.
 pub(crate) trait InnerRuns: Send + Sync {
     /// Returns them in pieces of bounded size, in the order of their outer rows.
     fn inner_rows(self: Arc<Self>, bindings: Vec<ArrayRef>, rows: usize) -> Pieces;
-    /// `None` unless there is a plan that finds them quickly on this thread.
+    /// Finds the inner rows inline. Returns `None` unless a plan can find them quickly on this thread.
     fn without_tasks(&self, bindings: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>>;
 }
 
 pub(crate) type Pieces = BoxStream<'static, Result<InnerRows>>;
 
-/// Inner rows of some outer ones.
+/// The inner rows for a set of outer rows.
 #[derive(Default)]
 pub(crate) struct InnerRows {
-    /// The outer row of each, in ascending order.
+    /// The number of each inner row's outer row, in ascending order.
     pub(crate) of: Vec<u32>,
     pub(crate) columns: Vec<ArrayRef>,
 }
@@ -98,7 +99,7 @@ pub(crate) struct LateralApplyExec {
     inner: Arc<dyn InnerQuery>,
     bindings: Vec<Arc<dyn PhysicalExpr>>,
     gives: Gives,
-    /// What an outer row must satisfy for the inner query to run.
+    /// The condition that an outer row must satisfy for the inner query to run.
     when: Option<Arc<dyn PhysicalExpr>>,
     schema: SchemaRef,
     properties: Arc<PlanProperties>,
@@ -139,7 +140,7 @@ impl LateralApplyExec {
         crate::correlated::has_effects(self.inner.for_one())
     }
 
-    /// Whether the inner query gives the nearest rows.
+    /// Whether the inner query has a nearest neighbour search.
     pub(crate) fn searches(&self) -> bool {
         let is_search =
             |sort: &Sort| sort.fetch.is_some() && sort.expr.iter().any(|key| is_distance(&key.expr));
@@ -149,7 +150,7 @@ impl LateralApplyExec {
             .unwrap_or(false)
     }
 
-    /// The pairs of few outer rows, if the inner query waits for nothing and they take no more than `room` bytes.
+    /// Computes the pairs for a few outer rows inline, if the inner query never waits and they take at most `room` bytes.
     pub(crate) fn rows_inline(
         &self,
         outer: &[RecordBatch],

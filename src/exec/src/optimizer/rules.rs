@@ -226,18 +226,18 @@ mod tests {
     #[test]
     fn every_logical_rule_of_datafusion_is_accounted_for() {
         let unused = [
-            // The analyser writes ANY and ALL in other terms.
+            // The analyser has already rewritten ANY and ALL.
             "rewrite_set_comparison",
             // DataFusion disables this rule by default.
             "unions_to_filter",
-            // `lateral` has replaced all correlated subqueries before these two would run.
+            // All correlated subqueries have been replaced before these two would run.
             "scalar_subquery_to_join",
             "decorrelate_lateral_join",
             // DataFusion disables this rule by default.
             "filter_null_join_keys",
             // `ReduceOuterJoins` replaces it.
             "eliminate_outer_join",
-            // These two move fields of structs to a scan that can read them alone, and ours reads whole columns.
+            // These two push struct fields into a scan that can read them separately, but our scan reads whole columns.
             "extract_leaf_expressions",
             "push_down_leaf_projections",
         ];
@@ -251,7 +251,7 @@ mod tests {
         let unused = [
             // DataFusion disables this rule by default.
             "WindowTopN",
-            // It returns groups in another order than the plan promises once NULL is among them.
+            // If a group's key is NULL, it returns the groups in a different order than the plan declares.
             "LimitAggregation",
             // DataFusion disables this rule by default.
             "HashJoinBuffering",

@@ -34,7 +34,7 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The rule.
+/// The rule that pushes a sort with a limit down.
 #[derive(Debug)]
 pub(crate) struct PushDownTopK;
 
@@ -96,7 +96,7 @@ pub fn bounds_rank(condition: &Expr, rows: &LogicalPlan) -> bool {
     rank.is_some_and(|rank| matches!(rank.fun.name(), "row_number" | "rank"))
 }
 
-/// The window function whose values a column of a plan has.
+/// The window function that computes a column of a plan.
 fn computed_by<'a>(column: &Column, plan: &'a LogicalPlan) -> Option<&'a WindowFunction> {
     let at = plan.schema().maybe_index_of_column(column)?;
     match plan {
@@ -113,7 +113,7 @@ fn computed_by<'a>(column: &Column, plan: &'a LogicalPlan) -> Option<&'a WindowF
     }
 }
 
-/// The column that an expression is, as whichever integer.
+/// The column that an expression consists of, ignoring aliases and casts to integer types.
 fn plain_column(expr: &Expr) -> Option<&Column> {
     match expr {
         Expr::Column(column) => Some(column),
@@ -123,7 +123,7 @@ fn plain_column(expr: &Expr) -> Option<&Column> {
     }
 }
 
-/// What a filter reads, with the first k rows alone in its window if it says `row_number() <= k`.
+/// For a filter with `row_number() <= k`, returns its input rewritten so that the window sees only the first k rows.
 fn first_numbers(filter: &Filter) -> Result<Option<LogicalPlan>> {
     for condition in split_conjunction(&filter.predicate) {
         if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition
@@ -137,7 +137,8 @@ fn first_numbers(filter: &Filter) -> Result<Option<LogicalPlan>> {
     Ok(None)
 }
 
-/// Sorted rows that are numbered as they come, of which only the first k are wanted; `None` if they are not of that kind, or no more.
+/// Limits to k the sorted rows that a window numbers in their input order. Returns `None` if the plan has another shape, or
+/// is already limited.
 fn numbered(plan: &LogicalPlan, k: usize) -> Result<Option<LogicalPlan>> {
     match plan {
         LogicalPlan::Projection(projection) => {
@@ -164,7 +165,7 @@ fn numbered(plan: &LogicalPlan, k: usize) -> Result<Option<LogicalPlan>> {
     }
 }
 
-/// A plan that computes only its first k rows in an order, or a few more; `None` if no operator of it can be spared the others.
+/// Rewrites a plan to compute only its first k rows in an order, or a few more. Returns `None` if no operator would save work.
 fn over_first_rows(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result<Option<LogicalPlan>> {
     match plan {
         LogicalPlan::Projection(projection) => {
@@ -210,7 +211,7 @@ fn over_first_rows(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result
     }
 }
 
-/// A sort key over what a projection puts out as one over its input.
+/// Rewrites a sort key over a projection's output as a key over its input.
 fn below(key: SortExpr, projection: &Projection) -> Result<SortExpr> {
     let outputs = projection.schema.iter().map(Column::from).zip(&projection.expr);
     let outputs: HashMap<Column, &Expr> = outputs.collect();
@@ -252,7 +253,7 @@ fn in_join(join: &Join, order: Vec<SortExpr>, k: usize) -> Result<Option<Logical
     Ok(Some(LogicalPlan::Join(Join { left, right, ..join.clone() })))
 }
 
-/// Whether a plan has one row at most: by a limit, as an aggregate, or by the value of a unique key.
+/// Whether a plan has at most one row, because of a limit, an aggregate or an equality on a unique key.
 pub(super) fn is_one_row(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(Projection { input, .. }) => is_one_row(input),
@@ -267,7 +268,7 @@ pub(super) fn is_one_row(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Whether these are rows of one table, or of unions and joins of tables.
+/// Whether a plan consists only of tables, and of unions and joins of tables.
 pub(super) fn are_tables(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Union(_)
@@ -278,7 +279,7 @@ pub(super) fn are_tables(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// The order that ranks and the sort above them have in common; `None` if one of them needs rows that come later.
+/// The order that the ranks and the sort above them have in common. Returns `None` if one of them needs later rows.
 fn whole_order(window: &Window, order: Vec<SortExpr>) -> Option<Vec<SortExpr>> {
     let plain = |key: &SortExpr| SortExpr { expr: without_signs(&key.expr), ..key.clone() };
     let plain = |order: &[SortExpr]| order.iter().map(plain).collect::<Vec<_>>();
@@ -289,7 +290,7 @@ fn whole_order(window: &Window, order: Vec<SortExpr>) -> Option<Vec<SortExpr>> {
         return None;
     }
     let first_output = window.input.schema().fields().len();
-    // To sort by a rank is to sort by what it is of.
+    // Sorting by a rank is the same as sorting by the rank's own order.
     let mut longest = match order.as_slice() {
         [SortExpr { expr, asc: true, .. }, further @ ..]
             if let Some(column) = plain_column(expr)
@@ -315,7 +316,7 @@ fn whole_order(window: &Window, order: Vec<SortExpr>) -> Option<Vec<SortExpr>> {
     (!longest.is_empty() && longest.iter().all(reads_input)).then_some(longest)
 }
 
-/// Whether two keys sort alike, whatever else is known of their constants.
+/// Whether two sort keys are equal, ignoring the metadata of their constants and placeholders.
 fn is_same(a: &SortExpr, b: &SortExpr) -> bool {
     let bare = |key: &SortExpr| {
         let bare = key.expr.clone().transform_up(|part| {
@@ -332,7 +333,7 @@ fn is_same(a: &SortExpr, b: &SortExpr) -> bool {
     (a.asc, a.nulls_first) == (b.asc, b.nulls_first) && bare(a).is_some_and(|a| Some(a) == bare(b))
 }
 
-/// Ranks take both zeros for one value, and sort by a function that makes them so. A name is of no matter.
+/// Strips aliases, and the function with which ranks treat 0 and -0 as equal.
 fn without_signs(expr: &Expr) -> Expr {
     match expr {
         Expr::Alias(alias) => without_signs(&alias.expr),

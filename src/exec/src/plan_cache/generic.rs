@@ -38,7 +38,7 @@ pub struct GenericPlan {
     pub(super) may_be_continued: bool,
     /// The projections whose values may be too long for the inline executor.
     pub(super) wide: Vec<Plan>,
-    /// What its BM25 scores read their statistics through, if it has any.
+    /// The source of the statistics for its BM25 scores, if it has any.
     pub(super) scorers: Option<Arc<Scorers>>,
     pub(super) scanned: Vec<Scanned>,
     /// The numbers of [intermediate rows](QueryContext::intermediate) for which it was planned.
@@ -47,9 +47,9 @@ pub struct GenericPlan {
     pub(super) depends_on_sizes: bool,
     /// The look-ups whose rows it sorts by a distance. If they have too many keys, a custom plan searches an index instead.
     pub(super) ranked_lookups: Vec<Arc<KeyLookup>>,
-    /// When the session that planned it wanted merge joins.
+    /// The merge join setting of the session that planned it.
     pub(super) merge_joins: MergeJoins,
-    /// Of which a scan may have as many.
+    /// The most tasks that a scan may use.
     pub(super) tasks: usize,
 }
 
@@ -64,17 +64,17 @@ pub(super) enum Execution {
     InOwnTask,
 }
 
-/// A table that is scanned, and what of its size the plan depends on.
+/// A scanned table, with the facts about its size on which the plan depends.
 #[derive(Debug)]
 pub(super) struct Scanned {
     pub(super) table: Arc<Table>,
-    /// By several tasks: small ones are not.
+    /// Whether several tasks scan it. Small tables are scanned by one.
     pub(super) in_parallel: bool,
     pub(super) rows: u64,
 }
 
 impl GenericPlan {
-    /// Whether the plan is still the one that would be made now, for all that is in the tables.
+    /// Whether the plan still suits the current sizes of its tables and the session's merge join setting.
     pub fn fits(&self, context: &QueryContext) -> Result<bool> {
         if self.depends_on_sizes && context.merge_joins() != self.merge_joins {
             return Ok(false);
@@ -112,12 +112,12 @@ impl GenericPlan {
         self.may_be_continued
     }
 
-    /// Whether it is a row of expressions over nothing, as of `SELECT 1`: see [`Self::row`].
+    /// Whether the plan is a single row of expressions without input, such as `SELECT 1`. See [`Self::row`].
     pub fn reads_nothing(&self) -> bool {
         self.projection.is_some() && self.scorers.is_none() && self.reusable.plan.is::<PlaceholderRowExec>()
     }
 
-    /// Gives up the values of the last run, which may be long lists, and its snapshots.
+    /// Releases the parameter values of the last run, which may be long lists, and its snapshots.
     pub fn forget_values(&self) {
         self.reusable.forget_values();
         if let Some(scorers) = &self.scorers {
@@ -125,14 +125,14 @@ impl GenericPlan {
         }
     }
 
-    /// All rows of a run, projected.
+    /// Applies the top projection to all rows of a run.
     pub(super) fn project(&self, rows: Vec<RecordBatch>) -> Result<Rows> {
         let Some(projection) = &self.projection else { return Ok(Rows::Batches(rows)) };
         let rows = rows.iter().map(|batch| projected(projection, batch)).collect::<DfResult<_>>();
         rows.map(Rows::Batches).map_err(from_datafusion)
     }
 
-    /// The only row of a plan that reads nothing; one value a slot.
+    /// Computes the only row of a plan that reads nothing. `values` has one value for each slot.
     pub fn row(&self, values: Vec<ScalarValue>) -> Result<RecordBatch> {
         if let Some(row) = self.constant.as_ref().and_then(OnceLock::get) {
             return Ok(row.clone());
@@ -145,7 +145,7 @@ impl GenericPlan {
         if let Some(constant) =
             self.constant.as_ref().filter(|_| row.get_array_memory_size() <= CONSTANT_BYTES_MAX)
         {
-            // One run at a time: nobody else has set it.
+            // Runs do not overlap, so no other run has set it.
             let _ = constant.set(row.clone());
         }
         Ok(row)
@@ -154,9 +154,9 @@ impl GenericPlan {
 
 /// Rows of a result.
 pub enum Rows {
-    /// All of them.
+    /// The complete result.
     Batches(Vec<RecordBatch>),
-    /// As a plan that runs gives them.
+    /// The output of a running plan.
     Stream(SendableRecordBatchStream),
 }
 
@@ -170,9 +170,9 @@ impl Rows {
     }
 }
 
-/// Whether a join of tables of one size is planned as one of those of the other.
+/// Whether two table sizes are close enough to lead to the same join plan.
 fn is_like(rows: u64, planned: u64) -> bool {
-    /// Below it any plan is quick.
+    /// Up to this size, any plan is fast.
     const SMALL_ROWS: u64 = 1_000;
     rows.max(planned) <= SMALL_ROWS
         || (rows <= planned.saturating_mul(2) && planned <= rows.saturating_mul(2))

@@ -32,10 +32,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Runs at once for one partition of the outer side.
+/// The number of concurrent runs for one partition of the outer side.
 const RUNS_AT_ONCE: usize = 4;
 
-/// Beside more runs than these, a stream of the outer rows costs little.
+/// The most runs that are made inline. With more, the overhead of a stream hardly matters.
 const RUNS_WITHOUT_TASKS_MAX: usize = 64;
 
 /// The most bytes that those runs may find.
@@ -52,11 +52,11 @@ const TOO_MUCH_AT_ONCE: [SqlState; 4] = [
     SqlState::CONFIGURATION_LIMIT_EXCEEDED,
 ];
 
-/// The query, optimised, with placeholders; and what it takes to plan it.
+/// The optimised query with placeholders, and the state that is needed to plan it.
 #[derive(Debug)]
 pub(crate) struct Template {
     inner: Arc<LogicalPlan>,
-    /// The query for many outer rows at once, if it has such a form.
+    /// The batched form of the query, which handles many outer rows in one run, if it has one.
     batched: Option<BatchedQuery>,
     /// Names of the placeholders.
     names: Vec<String>,
@@ -67,12 +67,12 @@ pub(crate) struct Template {
     counts: Vec<Expr>,
     /// For the values of those counts, the plans that no run has at the moment; `None` if each run needs its own.
     plans: Mutex<HashMap<Vec<Expr>, Option<Vec<RowPlan>>>>,
-    /// Idle plans for many outer rows at once, and where each plan reads those rows.
+    /// The idle batched plans, each with the source from which it reads the outer rows.
     plans_at_once: Mutex<Vec<PlanAtOnce>>,
 }
 
 impl Template {
-    /// `state` has no statement: a plan may be kept longer.
+    /// `state` must have no statement, because the plan may outlive it.
     pub(crate) fn new(apply: &LateralApply, state: SessionState) -> Result<Template> {
         let mut counts = computed_counts(&apply.inner)?;
         if counts.iter().any(Expr::is_volatile) {
@@ -198,7 +198,7 @@ struct Runs {
     piece_bytes: usize,
     known: Mutex<Known>,
     slices: Mutex<Slices>,
-    /// Many outer rows have made more inner ones than there is room for.
+    /// Set once a batched run has produced more inner rows than there is room for.
     is_too_much_at_once: AtomicBool,
 }
 
@@ -275,7 +275,7 @@ impl Runs {
         Ok(in_pieces(found.try_flatten().boxed(), piece_bytes))
     }
 
-    /// What the running statement plans with.
+    /// The session state with which the running statement plans.
     fn state(&self) -> SessionState {
         let mut state = self.template.state.clone();
         *state.config_mut() = self.task.session_config().clone();
@@ -338,7 +338,8 @@ impl Runs {
         Ok(results.into_iter().filter_map(|known| known.or_else(|| found.next())).collect())
     }
 
-    /// The inner rows of so many outer ones with these values; `None` if the query has to run for each. One call at a time.
+    /// Runs the batched query for `rows` outer rows with these values. Returns `None` if the query must run for each row.
+    /// Calls must not overlap.
     async fn run_batched(&self, values: &[ArrayRef], rows: usize) -> Result<Option<Pieces>> {
         let is_worth_trying = !self.is_too_much_at_once.load(Ordering::Relaxed);
         let Some(template) = self.template.batched.as_ref().filter(|_| is_worth_trying) else {
@@ -350,7 +351,7 @@ impl Runs {
             Some(planned) => planned,
             None => {
                 let mut state = self.state();
-                // The rows of an outer one are to stay in their order.
+                // The inner rows of each outer row must keep their order.
                 state.config_mut().options_mut().execution.target_partitions = 1;
                 let (plan, outer) = template.over_own_rows()?;
                 // The query may need the values of parameters to be planned, and then runs for each row.
@@ -365,7 +366,7 @@ impl Runs {
         let found = self.stored(plan.restarted()?).await;
         let found = found.and_then(|rows| of_batched(rows, &plan.plan.schema(), self.piece_bytes));
         let pieces = match found.map_err(from_datafusion) {
-            // The rows of a single outer one may fit.
+            // The inner rows of a single outer row may still fit.
             Err(error) if TOO_MUCH_AT_ONCE.contains(&error.state()) => {
                 self.is_too_much_at_once.store(true, Ordering::Relaxed);
                 return Ok(None);

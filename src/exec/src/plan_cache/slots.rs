@@ -17,12 +17,12 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use std::sync::Arc;
 
-/// A parameter at one type.
+/// A parameter with one specific type.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Slot {
-    /// `$1`.
+    /// The parameter's name, such as `$1`.
     pub id: String,
-    /// The type that its place wants.
+    /// The type that the parameter's context requires.
     pub field: FieldRef,
     /// Where the value comes from, if it is a parameter of the plan around this one.
     inherited: Option<ParamReader>,

@@ -92,9 +92,9 @@ pub(crate) struct CollectionScanExec {
     first: FirstFound,
     /// The rows that come first after an offset, in the copy of the scan that one execution runs.
     page: Option<Arc<Found>>,
-    /// Runs that are not to try to read its rows at once: an earlier one has found too many.
+    /// The number of runs that will skip the inline attempt, because an earlier run found too many rows.
     skips: Arc<AtomicU32>,
-    /// How long it has taken to read them, lately.
+    /// A score of how slow the recent inline runs were.
     slowness: Arc<AtomicU32>,
     limit: Option<usize>,
     rows_estimate: Option<u64>,
@@ -106,7 +106,7 @@ pub(crate) struct CollectionScanExec {
     pub(crate) settings: Option<SearchSettings>,
     /// When the planning session wants merge joins.
     pub(crate) merge_joins: MergeJoins,
-    /// The table at planning time, as storage wants it described: what indexes are over.
+    /// The table's storage layout at planning time, which says what each index covers.
     pub(crate) layout: Option<Arc<TableLayout>>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
@@ -157,7 +157,7 @@ impl CollectionScanExec {
         })
     }
 
-    /// If it is in place of another one, it may say more than keys to look up do.
+    /// Replaces the predicate. The new one may have conditions beyond the lookup keys, so the rows found are rechecked.
     pub(crate) fn with_predicate(mut self, predicate: Option<Arc<dyn PhysicalExpr>>) -> Result<Self> {
         self.lookup = self.lookup.map(|lookup| Arc::new(lookup.among_others()));
         self.predicate = match predicate {
@@ -181,8 +181,8 @@ impl CollectionScanExec {
         self
     }
 
-    /// `None` if the scan has few rows to read anyway, or cannot evaluate the bound. What is computed for the sort would be computed for the scan as
-    /// well: that pays if an index has it.
+    /// The scan with the bound of a sort above. Returns `None` if the scan reads few rows anyway, or cannot evaluate the
+    /// bound. A computed sort key would be evaluated in the scan as well, which pays off only if it is indexed.
     pub(crate) fn with_sort_bound(&self, bound: SortBound) -> Option<Self> {
         if self.lookup.is_some() || self.join_keys.is_some() || self.limit.is_some() {
             return None;
@@ -196,13 +196,13 @@ impl CollectionScanExec {
         Some(CollectionScanExec { sort_bound, first, ..self.clone() })
     }
 
-    /// Whether there is an index over what an expression over the table computes.
+    /// Whether an expression over the table is indexed.
     pub(crate) fn is_indexed(&self, expr: &Arc<dyn PhysicalExpr>) -> bool {
         let ids = Predicate::ids(&self.table_columns);
         self.layout.as_ref().is_some_and(|layout| indexed_column(expr, layout, &ids).is_some())
     }
 
-    /// Whether an index finds rows by the value of an expression over the table alone.
+    /// Whether an index can find rows by the value of this expression alone. The expression is over the table's columns.
     pub(crate) fn leads_index(&self, expr: &Arc<dyn PhysicalExpr>) -> bool {
         let Some(layout) = &self.layout else { return false };
         let column = indexed_column(expr, layout, &Predicate::ids(&self.table_columns));
@@ -229,7 +229,7 @@ impl CollectionScanExec {
         self
     }
 
-    /// The table's rows, and those that pass the predicate, as far as either is known.
+    /// Sets the estimates of the table's rows and of the rows that pass the predicate.
     pub(crate) fn with_rows_estimate(mut self, rows: Option<u64>, passing: Option<u64>) -> Self {
         (self.rows_estimate, self.passing_estimate) = (rows, passing);
         self
@@ -241,7 +241,8 @@ impl CollectionScanExec {
     }
 }
 
-/// Whether one key of a sort is part of another: DataFusion would put the columns of the one in their places, and not find the other any more.
+/// Whether one sort key is a subexpression of another. DataFusion would replace the inner key with its column, and then
+/// no longer recognise the outer key.
 fn has_parts(keys: &[&Arc<dyn PhysicalExpr>]) -> bool {
     let is_part = |key: &Arc<dyn PhysicalExpr>, of: &Arc<dyn PhysicalExpr>| {
         key != of && of.exists(|part| Ok(part == key)).unwrap_or(true)
@@ -317,7 +318,7 @@ impl ExecutionPlan for CollectionScanExec {
         if children.is_empty() { Ok(self) } else { internal_err!("CollectionScanExec has no children") }
     }
 
-    /// With metrics of its own: the same plan may run again.
+    /// Returns a copy with fresh state and metrics, because the same plan may run again.
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
         let (sort_bound, first) = (None, FirstFound::default());
         let metrics = ExecutionPlanMetricsSet::new();
@@ -339,7 +340,7 @@ impl ExecutionPlan for CollectionScanExec {
         Some(self.metrics.clone_inner())
     }
 
-    /// Never exact: a plan may outlive the snapshot that it was made under.
+    /// The statistics are never exact, because a plan may outlive the snapshot under which it was made.
     fn statistics_from_inputs(
         &self,
         _inputs: &[Arc<Statistics>],
@@ -369,7 +370,7 @@ impl ExecutionPlan for CollectionScanExec {
         Ok(Arc::new(statistics))
     }
 
-    /// Takes filters that were not known when the table was asked, such as those on a scalar subquery's value.
+    /// Accepts filters that were unknown when the scan was planned, such as those on a scalar subquery's value.
     fn handle_child_pushdown_result(
         &self,
         phase: FilterPushdownPhase,
@@ -413,7 +414,7 @@ impl CollectionScanExec {
         self.properties.partitioning.partition_count()
     }
 
-    /// Whether it is expected to go through much of its table, and not to find a few rows by an index.
+    /// Whether the scan is expected to read much of its table, rather than find a few rows through an index.
     pub(crate) fn reads_many_rows(&self) -> bool {
         let is_narrow = |(passing, all): (u64, u64)| passing < PARALLEL_SCAN_ROWS_MIN && passing < all / 2;
         self.lookup.is_none()
@@ -434,7 +435,7 @@ impl CollectionScanExec {
         Predicate::ids(&self.table_columns)[self.projection[column.index()]]
     }
 
-    /// A filter over the output as one over the table; `None` if storage cannot evaluate it.
+    /// Rewrites a filter over the output as a filter over the table. Returns `None` if storage cannot evaluate it.
     pub(crate) fn over_table(&self, filter: Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
         let stored = |column: &Column| {
             matches!(self.table_columns[self.projection[column.index()]], ScanColumn::Stored(_))

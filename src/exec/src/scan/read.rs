@@ -31,7 +31,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
 
-/// Batches that wait for the reader of a scan.
+/// The most batches that wait for the consumer of a scan.
 const BATCHES_QUEUED_MAX: usize = 2;
 /// With this many table partitions for each task, differences in their sizes even out.
 const PARTITIONS_PER_TASK_MIN: usize = 4;
@@ -76,7 +76,7 @@ pub(super) fn start(
     Ok(builder.build())
 }
 
-/// About how much a batch of rows in an index's order has, and how many come first: how long rows are shows then.
+/// The approximate size of a batch of rows in index order. The first batch has `FIRST_ROWS` rows and measures their size.
 const BATCH_BYTES: usize = 16 << 20;
 const FIRST_ROWS: usize = 64;
 
@@ -89,7 +89,7 @@ fn detached(column: ArrayRef) -> Result<ArrayRef> {
     Ok(arrow::compute::take(&column, &all, None)?)
 }
 
-/// Pieces whose few candidates are read together: to begin with a piece takes longer than to read a row.
+/// Merges adjacent pieces with few candidates, because starting on a piece takes longer than reading a row.
 pub(super) fn joined(parts: Vec<ScanPart>) -> Vec<ScanPart> {
     let mut groups: Vec<(usize, Vec<ScanPart>)> = Vec::with_capacity(parts.len());
     for part in parts {
@@ -126,7 +126,7 @@ fn sliced(part: &ScanPart, rows: std::ops::Range<usize>) -> ScanPart {
     }
 }
 
-/// Where batches go.
+/// The destination of a reader's batches.
 pub(super) enum Out {
     Sent(Sender<datafusion::error::Result<RecordBatch>>),
     Kept(Vec<RecordBatch>),
@@ -138,38 +138,38 @@ pub(super) struct Reader<'a> {
     /// The number of tasks that share the rows of `scan`.
     pub(super) tasks: usize,
     pub(super) query: Arc<dyn Statement>,
-    /// If they have been asked for.
+    /// The snapshots, if the caller has already taken them.
     pub(super) snapshots: Option<Vec<Arc<Snapshot>>>,
     pub(super) out: Out,
-    /// Rows that the limit still allows.
+    /// The number of rows that the limit still allows.
     pub(super) left: usize,
     pub(super) measured: Option<Measured>,
     /// The most rows of a batch. They are fewer than usual if they are wide and memory is short.
     pub(super) batch_rows: usize,
-    /// Bytes that may still be kept.
+    /// The number of bytes that may still be collected.
     pub(super) room: usize,
-    /// There was more to keep.
+    /// Whether the rows exceeded `room`.
     pub(super) is_full: bool,
     /// Whether it has read a part.
     pub(super) has_begun: bool,
 }
 
-/// What EXPLAIN ANALYZE shows.
+/// The metrics that EXPLAIN ANALYZE shows.
 pub(super) struct Measured {
     baseline: BaselineMetrics,
     parts: Count,
-    /// Rows that indexes named.
+    /// The number of rows that indexes found.
     found: Count,
 }
 
-/// What is left to read below a bound.
+/// The parts that remain to be read under a sort's current bound.
 struct Tighter {
     bound: Arc<dyn PhysicalExpr>,
     request: ScanRequest,
     parts: Vec<ScanPart>,
 }
 
-/// Whether anybody still wants rows.
+/// Whether the consumer wants more rows.
 #[derive(PartialEq)]
 pub(super) enum Flow {
     GoOn,
@@ -177,7 +177,7 @@ pub(super) enum Flow {
 }
 
 impl Reader<'_> {
-    /// What was found and not sent.
+    /// Runs the scan. Returns the batches that were collected instead of sent.
     pub(super) fn run(mut self) -> Result<Vec<RecordBatch>> {
         let elapsed = self.measured.as_ref().map(|measured| measured.baseline.elapsed_compute().clone());
         let timer = elapsed.as_ref().map(Time::timer);
@@ -189,8 +189,8 @@ impl Reader<'_> {
         Ok(self.found())
     }
 
-    /// Reads the leaf partitions one after the other. The tasks of the scan take whole partitions by turns if there are many, or if each
-    /// yields only its first rows, and otherwise share every partition as they would share a table.
+    /// Reads the leaf partitions one after the other. The scan's tasks take whole partitions round-robin if there are many,
+    /// or if each yields only its first rows. Otherwise they share every partition as they would share a table.
     fn read_partitions(&mut self) -> Result<()> {
         let leaves = Leaves::of(&self.scan, self.query.as_ref())?;
         let mut own = (0..leaves.count()).step_by(1);
@@ -260,7 +260,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Rows without columns: what COUNT(*) asks for. No data is read.
+    /// Sends rows without columns, which is all that COUNT(*) needs. No data is read.
     fn count(&mut self, shards: &[(ShardId, Arc<Snapshot>)]) -> Result<()> {
         if self.partition != 0 {
             return Ok(());
@@ -293,11 +293,11 @@ impl Reader<'_> {
         }
         for (place, (shard, snapshot)) in shards.iter().enumerate() {
             let (mut parts, index) = snapshot.scan_parts_by(layout, &request)?;
-            // Partitions read the same parts of it by turns.
+            // All tasks share the same scan, so only the first counts it.
             if place == 0 && self.partition == 0 {
                 self.query.count_scan(&self.scan.table, index);
             }
-            // By what no filter changes: another partition may have been told of other indexes, or of none.
+            // Assign parts by numbers that no filter affects: another task may have used other indexes, or none.
             parts.retain(|it| (it.part + it.piece) as usize % self.tasks == self.partition);
             if newest_first {
                 parts.reverse();

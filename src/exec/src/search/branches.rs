@@ -1,5 +1,5 @@
 //! Plans the searches below a sort by distance. The sort key is traced down through projections, filters, joins and UNION ALL to
-//! the tables that it measures. Each of these tables begins a branch, which the operators above it are repeated for.
+//! the tables whose vectors it measures. Each such table starts a branch, and the operators above it are copied for each branch.
 //!
 //! ```text
 //! Sort: distance fetch=k          Sort: distance fetch=k
@@ -122,7 +122,7 @@ impl Branch {
         (self.first, self.fallback_rows) = (None, self.fallback_rows.max(rows).or(Some(usize::MAX)));
     }
 
-    /// Puts an operator on top of each form.
+    /// Puts an operator on top of each of the branch's plans.
     fn below(self, over: impl Fn(Plan) -> Result<Plan>) -> Result<Branch> {
         let (first, candidates) =
             (self.first.map(&over).transpose()?, self.candidates.map(&over).transpose()?);
@@ -233,7 +233,7 @@ fn branches(plan: &Plan, key: &Expression, goal: Goal) -> Result<Vec<Branch>> {
 }
 
 impl Grouped<'_> {
-    /// The one branch of the input with this operator on top. `None` if it has several, because a group may have rows in each.
+    /// The input's only branch with this operator on top. `None` if there are several, because a group may have rows in each.
     fn branch(&self) -> Result<Option<Branch>> {
         let Ok([mut branch]) = <[Branch; 1]>::try_from(branches(self.input, &self.key, self.goal)?) else {
             return Ok(None);

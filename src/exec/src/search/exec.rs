@@ -54,12 +54,12 @@ pub(crate) struct SearchExec {
     metrics: SearchMetrics,
     layout: Option<Arc<TableLayout>>,
     pace: Pace,
-    /// The statement by whose catalog EXPLAIN shows partitions.
+    /// The statement whose catalog EXPLAIN uses to show partitions.
     planned_by: Option<Weak<dyn Statement>>,
 }
 
 impl SearchExec {
-    /// `outputs` are over the columns of the table that `scan` reads, and make the columns of `schema`.
+    /// `outputs` are expressions over the table that `scan` reads, and produce the columns of `schema`.
     pub(super) fn new(
         search: Search,
         outputs: Vec<Output>,
@@ -81,7 +81,7 @@ impl SearchExec {
         })
     }
 
-    /// The search in place of a sort in this order.
+    /// A copy of the search that declares this output order, so that it can replace a sort.
     pub(super) fn in_order(&self, order: LexOrdering) -> SearchExec {
         let properties = properties(EquivalenceProperties::new_with_orderings(self.schema(), [order]));
         SearchExec { properties, ..self.clone() }
@@ -111,7 +111,7 @@ impl SearchExec {
         Ok(Some(Arc::new(SearchExec { outputs, properties, ..self.clone() })))
     }
 
-    /// The table at planning time, as storage wants it described.
+    /// The table's storage layout at planning time.
     fn layout(&self) -> Option<&TableLayout> {
         self.layout.as_deref()
     }
@@ -367,7 +367,7 @@ impl ExecutionPlan for SearchExec {
         }
     }
 
-    /// With metrics of its own: the same plan may run again.
+    /// Returns a copy with fresh metrics, because the same plan may run again.
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
         Ok(Arc::new(SearchExec { metrics: SearchMetrics::default(), ..self.as_ref().clone() }))
     }
@@ -420,7 +420,7 @@ impl ExecutionPlan for SearchExec {
         Some(Arc::new(self.with_k(limit?.min(self.fetch()?))))
     }
 
-    /// Takes a projection in, so that columns it drops are not fetched: above all the vector, when it only served to sort.
+    /// Absorbs a projection, so that the columns it drops are not fetched. This matters most for a vector that is only sorted by.
     fn try_swapping_with_projection(
         &self,
         projection: &ProjectionExec,

@@ -26,7 +26,7 @@ pub(super) struct Grouped<'a> {
     /// The sort key over `input`.
     pub(super) key: Expression,
     pub(super) goal: Goal,
-    /// Whether the operator has k rows over the k rows that such a search wants.
+    /// Whether the operator returns at least k rows when its input is the result of that search.
     pub(super) keeps_rows: bool,
 }
 

@@ -18,18 +18,18 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use std::sync::Arc;
 
-/// The memory that a value takes beside its bytes: a literal, and its place in the set.
+/// The memory that a value takes besides its bytes: a literal, and its entry in the set.
 const VALUE_BYTES: usize = 128;
 
 /// The test whether an expression over the table is among the values of a subquery. Until the values are known, filters refer to
 /// its result as one more column behind those of the table.
 #[derive(Clone, Debug)]
 pub(crate) struct Members {
-    /// Over the table's columns.
+    /// The tested expression, over the table's columns.
     pub(super) key: Arc<dyn PhysicalExpr>,
     /// The subquery.
     pub(super) plan: Arc<dyn ExecutionPlan>,
-    /// Over the subquery's output.
+    /// The expression that yields the values, over the subquery's output.
     pub(super) value: Arc<dyn PhysicalExpr>,
     /// Set for NOT IN, where a NULL among the values may equal any key.
     pub(super) null_aware: bool,

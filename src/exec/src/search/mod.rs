@@ -1,4 +1,4 @@
-//! `ORDER BY distance LIMIT k` over a collection as a search. The rule recognises the shape in the physical plan:
+//! Executes `ORDER BY distance LIMIT k` over a collection as a search. A rule recognises this shape in the physical plan:
 //!
 //! ```text
 //! SortExec: [distance(column, constant) …] fetch=k      SearchExec: k, query, filter, output expressions
@@ -81,7 +81,7 @@ use std::sync::Arc;
 /// The rows that a sort with a limit asks for.
 #[derive(Clone, Copy, Debug)]
 struct Goal {
-    /// Those of the first sort key.
+    /// The options of the first sort key.
     options: SortOptions,
     wanted: Wanted,
     /// Whether a text search may leave out the rows without a query word.
@@ -102,7 +102,7 @@ impl Goal {
         self.planned(pipeline, ranking, Some(&order), schema).map(Some)
     }
 
-    /// The operator for a ranking of a pipeline's rows. `order` is that of the ranking, if it has a single one.
+    /// Builds the operator for a ranking of a pipeline's rows. `order` is the ranking's order, if it has a single one.
     fn planned(
         self,
         pipeline: Pipeline,
@@ -120,7 +120,7 @@ impl Goal {
             let all = conjunction_opt(filters);
             all.map(|all| Predicate::new(all, table, &scan.table_columns)).transpose()
         };
-        // NULLs are within no bound.
+        // A NULL distance never satisfies a bound.
         let null_filters = order.filter(|_| self.options.nulls_first && within.is_empty()).map(|order| {
             let is_null = Arc::new(IsNullExpr::new(order.measured.clone()));
             filters.iter().cloned().chain([is_null as Arc<dyn PhysicalExpr>]).collect()
@@ -147,13 +147,15 @@ impl Goal {
 }
 
 impl Pipeline {
-    /// Conditions keep their order, so those from the subquery's test on wait for its values. These are the ones before it.
+    /// The filters before the first that reads the subquery's test. Conditions keep their order, so that filter and all
+    /// later ones must wait for the subquery's values.
     fn own_filters(&self) -> &[Arc<dyn PhysicalExpr>] {
         let own = self.filters.iter().position(|filter| reads_test(filter, &self.scan.table_schema));
         &self.filters[..own.unwrap_or(self.filters.len())]
     }
 
-    /// How a search finds the pipeline's rows in an order, and that order in the form that indexes have. `None` if none can.
+    /// The ranking that finds the pipeline's rows in `order`, and that order in the form that indexes use. Returns `None` if
+    /// no search can find them.
     fn ranking(
         &self,
         mut order: NearestOrder,

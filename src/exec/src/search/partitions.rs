@@ -18,7 +18,7 @@ use quiver_storage::{PartitionLayout, RowFilter};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Shards that one search covers, with the source and the filters by the ids of their columns.
+/// The shards that one search covers, with the source and the filters bound to their column ids.
 pub(super) struct ShardGroup<'a> {
     pub(super) source: Cow<'a, Source>,
     /// The partitions after that of `source`, in the order of their shards.
@@ -50,7 +50,7 @@ impl Search {
         }
     }
 
-    /// The groups for a search of some vectors, or for one that uses no vector index.
+    /// The groups for a search by `vectors`, or for a search that uses no vector index if that is `None`.
     pub(super) fn groups_for(
         &self,
         statement: &dyn Statement,
@@ -180,7 +180,8 @@ impl ShardGroup<'_> {
 }
 
 impl VectorRanking {
-    /// The index through which a partition is searched: the one that belongs to the parent's, or else one of its own over the whole column.
+    /// The index through which a partition is searched: the child of the parent's index, or else the partition's own index
+    /// over the whole column.
     pub(super) fn index_of(
         &self,
         statement: &dyn Statement,

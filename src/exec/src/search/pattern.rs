@@ -1,4 +1,4 @@
-//! Recognises what may lie between a sort and a scan, and sort keys that order rows as a distance does.
+//! Recognises the operators that may lie between a sort and a scan, and the sort keys that order rows as a distance does.
 
 use super::members::Members;
 use crate::bm25::Score;
@@ -30,16 +30,16 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) struct Pipeline {
     pub(crate) scan: CollectionScanExec,
-    /// What comes out at the top.
+    /// The output expressions of the top operator.
     pub(crate) outputs: Vec<Output>,
-    /// What a row must pass, the scan's own predicate included.
+    /// The conditions that a row must pass, including the scan's own predicate.
     pub(crate) filters: Vec<Arc<dyn PhysicalExpr>>,
     /// A subquery whose test `filters` and `outputs` may read.
     pub(crate) members: Option<Members>,
 }
 
 impl Pipeline {
-    /// `None` if there is anything else than a scan, filters, projections and one join with a subquery.
+    /// The pipeline of a plan. Returns `None` if it has anything but a scan, filters, projections and one join with a subquery.
     pub(crate) fn below(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Pipeline>> {
         if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
             return Ok(Self::of_scan(scan).filter(|_| scan.limit().is_none()));
@@ -97,7 +97,7 @@ impl Pipeline {
         Ok(Some(Pipeline { members: Some(members), ..self }))
     }
 
-    /// The rows of a scan, whatever its limit.
+    /// The pipeline of a bare scan, ignoring its limit.
     pub(super) fn of_scan(scan: &CollectionScanExec) -> Option<Pipeline> {
         // Rows found by key are few: sorting them is exact and quicker than any search.
         if scan.lookup.is_some() {
@@ -123,7 +123,7 @@ impl Pipeline {
         Ok(())
     }
 
-    /// An expression over the top's columns as one over the table's.
+    /// Rewrites an expression over the pipeline's outputs as an expression over the table's columns.
     pub(super) fn over_table(&self, expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
         substitute(expr, &self.outputs)
     }
@@ -132,10 +132,10 @@ impl Pipeline {
 /// A sort key that puts nearest rows first.
 #[derive(Debug)]
 pub(super) struct NearestOrder {
-    /// What is compared with the query: a column, or an expression over the table.
+    /// The value that is compared with the query: a column, or an expression over the table.
     pub(super) measured: Arc<dyn PhysicalExpr>,
     pub(super) by: Measurement,
-    /// What it is compared with; reads no column.
+    /// The query, which reads no column.
     pub(super) query: Arc<dyn PhysicalExpr>,
 }
 
@@ -228,7 +228,8 @@ fn under_rounding(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>
     (rounds && scale.iter().all(is_constant)).then_some(number)
 }
 
-/// The expression inside what keeps or turns round an order, such as `1 - d`, `-d`, `d * 2` and casts between floats, and its direction.
+/// Strips operations that preserve or reverse an order, such as `1 - d`, `-d`, `d * 2` and casts between floats. Returns the
+/// inner expression and whether its order is descending.
 pub(super) fn under_order(key: &Arc<dyn PhysicalExpr>, descending: bool) -> (&Arc<dyn PhysicalExpr>, bool) {
     if let Some(negative) = key.downcast_ref::<NegativeExpr>() {
         return under_order(negative.arg(), !descending);
@@ -238,7 +239,7 @@ pub(super) fn under_order(key: &Arc<dyn PhysicalExpr>, descending: bool) -> (&Ar
     {
         return under_order(cast.expr(), descending);
     }
-    // It makes -0 equal to 0, as a search does.
+    // This call makes -0 equal to 0, as a search does.
     if let Some(value) = under_one_zero(key) {
         return under_order(value, descending);
     }
@@ -269,7 +270,8 @@ pub(super) fn is_constant(expr: &Arc<dyn PhysicalExpr>) -> bool {
 
 pub(super) type Operands<'a> = (Operator, &'a Arc<dyn PhysicalExpr>, &'a Arc<dyn PhysicalExpr>);
 
-/// An arithmetic expression's parts. Doubles have functions of their own where a result may be out of range, or a divisor zero.
+/// The operator and operands of an arithmetic expression. Arithmetic on doubles appears as function calls, which check for
+/// overflow and division by zero.
 pub(super) fn operands(expr: &Arc<dyn PhysicalExpr>) -> Option<Operands<'_>> {
     if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
         return Some((*binary.op(), binary.left(), binary.right()));
@@ -284,7 +286,7 @@ pub(super) fn operands(expr: &Arc<dyn PhysicalExpr>) -> Option<Operands<'_>> {
     }
 }
 
-/// A constant that is a finite number.
+/// The value of a constant, if it is a finite number.
 pub(super) fn number(expr: &Arc<dyn PhysicalExpr>) -> Option<f64> {
     let value = expr.downcast_ref::<Literal>()?.value().cast_to(&DataType::Float64).ok()?;
     match value {
@@ -293,7 +295,7 @@ pub(super) fn number(expr: &Arc<dyn PhysicalExpr>) -> Option<f64> {
     }
 }
 
-/// `c + d` with c positive and d a distance that is never negative.
+/// Whether an expression is `c + d`, where `c` is a positive constant and `d` is a distance that is never negative.
 fn is_positive(expr: &Arc<dyn PhysicalExpr>) -> bool {
     let Some((op, left, right)) = operands(expr) else { return false };
     let is_distance = |expr: &Arc<dyn PhysicalExpr>| {

@@ -51,7 +51,7 @@ pub(super) fn sample(
     found: &Nearest,
 ) {
     let Some(settings) = statement.recheck().filter(|_| !query.exact && query.k <= ROWS_MAX) else { return };
-    // Each new hasher has other keys, so its hash of a constant is a random number.
+    // Each new hasher has different keys, so its hash of a constant is a random number.
     if RandomState::new().hash_one(0) as f64 > settings.sample_rate * u64::MAX as f64 {
         return;
     }

@@ -1,4 +1,4 @@
-//! Runs a search, from the evaluation of its query to its rows. It blocks.
+//! Runs a search, from evaluating its query to fetching its rows. The functions here block.
 
 use super::hits::Hits;
 use super::members::Members;
@@ -30,22 +30,23 @@ const PROBE_GROWTH: usize = 8;
 /// A larger page is probed as if it had this size.
 const PROBED_PAGE_MAX: usize = 1 << 14;
 
-/// What a hit takes in memory until its columns are fetched.
+/// The memory that a hit takes until its columns are fetched.
 const HIT_BYTES: usize = 64;
 /// The rows that are fetched at once if a search may find a whole table: all texts without a query word tie, and a cursor has no limit.
 const FETCHED_ROWS: usize = 1_024;
 
-/// What to search for.
+/// The description of a search.
 #[derive(Clone, Debug)]
 pub(super) struct Search {
     pub(super) source: Source,
     pub(super) ranking: Ranking,
     pub(super) wanted: Wanted,
-    /// Which rows to choose from.
+    /// The filter that rows must pass.
     pub(super) predicate: Option<Arc<Predicate>>,
-    /// Set if NULL distances come first: which of the rows those are.
+    /// The filter that selects the rows with a NULL distance. It is set only if those rows come first.
     pub(super) null_predicate: Option<Arc<Predicate>>,
-    /// A bound on the distance, over the table's columns. The rows within it are the nearest ones, so it can wait until they are known.
+    /// A bound on the distance, over the table's columns. The rows within it are the nearest ones, so it is applied after
+    /// the search.
     pub(super) within: Option<Arc<dyn PhysicalExpr>>,
     /// A subquery, and the rest of the filter, which waits for its values.
     pub(super) members: Option<(Members, Arc<dyn PhysicalExpr>)>,
@@ -54,16 +55,16 @@ pub(super) struct Search {
 }
 
 impl Search {
-    /// Whether all that it reads is in memory or in files of this machine.
+    /// Whether all data that the search reads is in memory or in local files.
     pub(super) fn is_local(&self, statement: &dyn Statement) -> Result<bool> {
-        // The values of a subquery prune only once it has run.
+        // A subquery's values can prune partitions only after it has run.
         if self.members.is_some() && self.source.table.is_partitioned() {
             return Ok(false);
         }
         Ok(self.are_local(&self.groups(statement)?, statement))
     }
 
-    /// As [`Self::is_local`], for a caller that has the [groups](Self::groups) already. Texts that are yet to be parsed count as remote.
+    /// As [`Self::is_local`], for a caller that already has the [groups](Self::groups). Unparsed texts count as remote.
     pub(super) fn are_local(&self, groups: &[ShardGroup<'_>], statement: &dyn Statement) -> bool {
         let reads_texts = !matches!(self.ranking, Ranking::Vectors(_));
         groups.iter().all(|group| group.is_local(statement) && (!reads_texts || group.has_parsed_texts()))
@@ -343,7 +344,7 @@ impl Execution<'_> {
         Ok(hits)
     }
 
-    /// As many rows that pass a predicate as the search wants.
+    /// Any rows that pass a predicate, up to the number that the search wants.
     fn any_rows(
         &self,
         predicate: for<'a> fn(&'a ShardGroup<'_>) -> Option<&'a Arc<Predicate>>,

@@ -1,5 +1,5 @@
-//! The shards that a search reads: their snapshots, the hits of all of them, and the columns of those hits. Everything here blocks, so
-//! callers run it on blocking threads.
+//! Reads the shards of a search: takes their snapshots, merges their hits, and fetches the columns of those hits. All
+//! functions here block, so callers run them on blocking threads.
 
 use crate::context::{BATCH_ROWS, Statement};
 use crate::expressions::columns::ScanColumn;
@@ -29,11 +29,11 @@ pub(crate) struct Source {
     /// The columns that can be fetched for a hit: those of `table_schema`, and its [score](score_column).
     pub(crate) row_schema: SchemaRef,
     pub(crate) table_columns: Arc<[ScanColumn]>,
-    /// The further partitions whose shards are searched with those of `table`, by shard in ascending order.
+    /// The owner of each shard of the other partitions that are searched together with `table`, sorted by shard.
     pub(crate) owners: Vec<(ShardId, TableId)>,
 }
 
-/// The column behind those of a table that has the value by which a search has ordered each row.
+/// The extra column after the table's columns, which holds the value by which the search ordered each row.
 pub(super) fn score_column(table: &Schema) -> Expression {
     Arc::new(Column::new("score", table.fields().len()))
 }
@@ -73,7 +73,7 @@ impl TableView {
         self.shards.iter().map(|(_, snapshot)| snapshot.row_count()).sum()
     }
 
-    /// Stored columns of hits, in the hits' order.
+    /// Fetches stored columns of the hits, in the order of the hits.
     pub(super) fn fetch(&self, hits: &[ShardHit], columns: &[ColumnId]) -> Result<RecordBatch> {
         let (mut wanted, mut places, mut fetched) = (vec![], vec![0; hits.len()], 0);
         for (at, (_, snapshot)) in self.shards.iter().enumerate() {
@@ -111,21 +111,21 @@ pub(crate) struct Nearest {
     pub(crate) by_bitmap: bool,
 }
 
-/// What a search that was spread over query nodes has beside its hits.
+/// The results, besides the hits, of a search that was distributed over query nodes.
 #[derive(Debug)]
 pub(crate) struct Spread {
-    /// The hits refer to this view in place of the statement's: it has the rows that came with the answers.
+    /// The hits refer to this view instead of the statement's, because it holds the rows that came with the responses.
     pub(crate) view: TableView,
     pub(crate) nodes: Vec<NodeShare>,
     pub(crate) asked_again: usize,
     pub(crate) has_sent_filter: bool,
 }
 
-/// How many neighbours.
+/// How many rows a search must return, and in what manner.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
     pub(crate) k: usize,
-    /// Also all rows as far as the k-th.
+    /// Whether to include all rows that tie with the k-th.
     pub(crate) ties: bool,
     /// Whether that includes the rows with a score of zero or without a distance, which may be the whole table.
     pub(crate) unranked_rows_tie: bool,
@@ -221,7 +221,7 @@ impl Source {
             hits.extend(found.hits.into_iter().map(|hit| ShardHit { shard, hit }));
             shards.push((view.shards[found.shard].0, found.rows));
         }
-        // Equal distances come in the order that they have without query nodes, whichever answer came first.
+        // Ties are ordered as in a local search, regardless of which response arrived first.
         let place = |hit: &ShardHit| (positions[hit.shard], hit.hit.row_id);
         hits.sort_by(|a, b| {
             compare_distances(a.hit.distance, b.hit.distance).then_with(|| place(a).cmp(&place(b)))
@@ -233,7 +233,7 @@ impl Source {
         Ok(Some(Nearest { hits, stats: search, spread, ..Nearest::default() }))
     }
 
-    /// Gives `visit` each batch of the rows that pass, with the position of its shard and the ids of its rows, until it returns false.
+    /// Calls `visit` with each batch of passing rows, the position of its shard and its row ids, until `visit` returns false.
     pub(super) fn scan(
         &self,
         view: &TableView,
@@ -258,7 +258,7 @@ impl Source {
         Ok(())
     }
 
-    /// Some `limit` rows that pass: what a search with a NULL query finds, all distances being NULL.
+    /// Any `limit` rows that pass the filter. This is the result for a NULL query, for which all distances are NULL.
     pub(crate) fn any_rows(
         &self,
         view: &TableView,
@@ -276,7 +276,7 @@ impl Source {
         Ok(concat_batches(&Arc::new(self.row_schema.project(projection)?), &batches)?)
     }
 
-    /// Columns of hits, in the hits' order.
+    /// Fetches the projected columns of the hits, in the order of the hits.
     pub(crate) fn fetch(
         &self,
         view: &TableView,
@@ -292,7 +292,7 @@ impl Source {
         self.assemble(&schema, projection, &rows, ids)
     }
 
-    /// The oid of the table that has a shard.
+    /// The oid of the table that owns a shard.
     fn owner(&self, shard: ShardId) -> i64 {
         let found = self.owners.binary_search_by_key(&shard, |(shard, _)| *shard);
         found.map_or(self.table.id, |at| self.owners[at].1).0.into()
@@ -337,7 +337,7 @@ impl Source {
     }
 }
 
-/// Ascending; NaN after numbers and NULL after all, as in PostgreSQL.
+/// Orders distances ascending, with NaN after all numbers and NULL last, as in PostgreSQL.
 pub(super) fn compare_distances(a: Option<f64>, b: Option<f64>) -> Ordering {
     let rank = |distance: Option<f64>| match distance {
         Some(distance) if distance.is_nan() => 1,

@@ -36,7 +36,7 @@ pub(crate) struct ChosenIndex {
     pub(crate) kind: VectorIndexKind,
     /// Whether it holds only the rows that meet a condition.
     pub(crate) is_partial: bool,
-    /// What it holds, if that is computed.
+    /// The type of the indexed values, if they are computed from an expression.
     pub(crate) computed: Option<IndexedType>,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct VectorRanking {
     pub(super) late_choice: Option<LateChoice>,
     pub(super) metric: Metric,
     dim: usize,
-    /// What is measured, as errors name it.
+    /// The type of the measured values, for error messages.
     values: Values,
 }
 
@@ -64,11 +64,11 @@ pub(crate) enum Values {
     Halfvec,
     Bit,
     Sparsevec,
-    /// Arrays of vectors with such elements.
+    /// Arrays of vectors with this element type.
     Arrays(Element),
 }
 
-/// What rows are compared with.
+/// The vector or vectors with which rows are compared.
 #[derive(Clone, Debug)]
 pub(crate) enum QueryVector {
     Dense(Vec<f32>),
@@ -77,7 +77,7 @@ pub(crate) enum QueryVector {
 }
 
 impl QueryVector {
-    /// The dimensions. Of several vectors, the first that differ from `expected`, if any do.
+    /// The number of dimensions. For several vectors, it is the first number that differs from `expected`, if any does.
     fn dim(&self, expected: usize) -> usize {
         match self {
             QueryVector::Dense(values) => values.len(),
@@ -90,7 +90,7 @@ impl QueryVector {
 }
 
 impl Values {
-    /// By what an index holds, or by how Arrow carries them.
+    /// Derives the type from the index's computed type, or else from the Arrow type.
     pub(crate) fn of(computed: Option<IndexedType>, ty: &DataType) -> Values {
         match computed {
             Some(IndexedType::Bits(_)) => return Values::Bit,
@@ -121,7 +121,7 @@ impl Values {
 }
 
 impl VectorRanking {
-    /// `None` if what is measured is neither a `vector(n)` column nor in an index.
+    /// Returns `None` if the measured value is neither a `vector(n)` column nor indexed.
     pub(super) fn new(
         order: &NearestOrder,
         metric: Metric,
@@ -345,7 +345,7 @@ impl VectorRanking {
             (None, _) => write!(f, "exact")?,
         }
         match (self.values, self.metric) {
-            // What zeros and ones are measured by in its place.
+            // Bits are indexed as zeros and ones, for which L2 stands in for the Hamming distance.
             (Values::Bit, Metric::L2) => write!(f, ", metric=hamming")?,
             (Values::Arrays(_), _) => write!(f, ", metric=maxsim")?,
             (_, metric) => write!(f, ", metric={metric}")?,

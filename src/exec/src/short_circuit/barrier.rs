@@ -120,7 +120,8 @@ pub fn with_policy(mut scan: TableScan, policy: Expr) -> Result<LogicalPlan> {
     behind_barrier(LogicalPlan::Filter(visible), name)
 }
 
-/// If the filter stands on a barrier: its conditions that have to stay above, and those that may be pushed through.
+/// Splits the conditions of a filter directly above a barrier into those that must stay above and those that may be pushed
+/// through. Returns `None` for other filters.
 pub(super) fn split_at_barrier(filter: &Filter) -> Option<[Option<Expr>; 2]> {
     matches!(filter.input.as_ref(), LogicalPlan::SubqueryAlias(alias) if is_barrier(alias)).then(|| {
         let conditions = split_conjunction(&filter.predicate).into_iter().cloned();

@@ -16,18 +16,18 @@ use quiver_base::numeric::bytes;
 use quiver_functions::{Fails, PgCast, Properties};
 use std::sync::Arc;
 
-/// How an expression fails.
+/// The kind of values on which an expression can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Failure {
-    /// On no row.
+    /// The expression never fails.
     Never,
-    /// On values beyond a type's range. No plan is made worse for it.
+    /// It fails on values beyond a type's range. The planner gives up no optimisation to avoid this.
     Rare,
-    /// On ordinary values: a text that is no number, a divisor of zero.
+    /// It fails on ordinary values, such as a text that is not a number or a divisor of zero.
     Common,
 }
 
-/// The worst of an expression's parts. `columns` has its columns.
+/// The worst failure class among an expression's parts. `columns` describes the columns that it reads.
 pub(crate) fn failure(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
     let mut worst = Failure::Never;
     let visited = expr.apply(|part| {
@@ -199,7 +199,7 @@ pub(crate) fn may_fail_on_ordinary_values(expr: &Arc<dyn PhysicalExpr>, schema: 
 #[derive(Debug)]
 pub(crate) struct Columns<'a> {
     inputs: Vec<&'a DFSchema>,
-    /// Of a table that is scanned.
+    /// The schema of the whole table, if the node is a scan.
     stored: Option<SchemaRef>,
 }
 

@@ -24,12 +24,12 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physica
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The function.
+/// The function that wraps the expression.
 #[derive(Debug)]
 struct Lazy {
-    /// What it computes, for EXPLAIN and to tell filters apart.
+    /// The text of the expression, for EXPLAIN and to tell filters apart.
     text: String,
-    /// Over columns `0`, `1`, …: the arguments.
+    /// The expression, in which columns `0`, `1`, … stand for the arguments.
     expr: Expr,
     program: Arc<dyn PhysicalExpr>,
     has_long_values: bool,
@@ -38,8 +38,8 @@ struct Lazy {
     signature: Signature,
 }
 
-/// The expression as such a function. `filters`: a row that it is not true for is left out, be it false or NULL. `field`: what it gives,
-/// if it does not say so itself.
+/// Wraps an expression in a lazy function. `filters` says that it is a filter, for which false and NULL are equivalent.
+/// `field` overrides the result's field, which is otherwise derived from the expression.
 pub(super) fn lazy(
     expr: Expr,
     filters: bool,
@@ -56,7 +56,7 @@ pub(super) fn lazy(
     let has_long_values = !volatile && expr.exists(|part| Ok(consumes_long_value(part, columns)))?;
     let mut args: Vec<Expr> = Vec::new();
     let expr = expr.transform_down(|part| {
-        // What is known once the plan runs must be seen by who looks for it.
+        // Parameters and subqueries become arguments, so that the code that substitutes their values finds them.
         let is_known = matches!(part, Expr::Column(_) | Expr::ScalarSubquery(_) | Expr::Placeholder(_));
         if !is_known && Param::of_call(&part).is_none() {
             return Ok(Transformed::no(part));
@@ -83,7 +83,7 @@ pub(super) fn lazy(
         field: Arc::new(field.as_ref().clone().with_nullable(true)),
         signature: Signature::one_of(
             vec![TypeSignature::VariadicAny, TypeSignature::Nullary],
-            // What could be folded has been.
+            // Constant folding has already run.
             if volatile { Volatility::Volatile } else { Volatility::Stable },
         ),
     };
@@ -99,7 +99,7 @@ fn argument(at: usize) -> Expr {
     Expr::Column(Column::new_unqualified(at.to_string()))
 }
 
-/// Whether nothing is left to do for an expression.
+/// Whether an expression is already wrapped in a lazy function.
 pub(super) fn is_lazy(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if !is_mark(call) && call.func.inner().is::<Lazy>())
 }
@@ -146,7 +146,7 @@ pub(crate) fn with_plain_logic(
 }
 
 impl Lazy {
-    /// With arguments that are one value for all rows as literals: a list may be long.
+    /// The program with its scalar arguments as literals. This avoids copying a long list for every row.
     fn with_constants(&self, args: &[ColumnarValue]) -> Result<Arc<dyn PhysicalExpr>> {
         if !args.iter().any(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
             return Ok(self.program.clone());
@@ -212,7 +212,7 @@ impl ScalarUDFImpl for Lazy {
     }
 }
 
-/// Arrays of lists may say less of their items than the plan does.
+/// The field with the array's actual type. A list array may describe its items in less detail than the plan does.
 fn as_it_is((field, column): (&FieldRef, &ArrayRef)) -> FieldRef {
     match field.data_type() == column.data_type() {
         true => field.clone(),

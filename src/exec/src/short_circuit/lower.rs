@@ -14,7 +14,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 
-/// The plan as it is to be made an operator of; `None` if it is so already.
+/// Lowers a plan to the form from which physical operators are made. Returns `None` if it needs no change.
 pub(crate) fn lowered(plan: &LogicalPlan, props: &ExecutionProps) -> Result<Option<LogicalPlan>> {
     let mut found = false;
     plan.apply_with_subqueries(|node| {
@@ -58,7 +58,7 @@ fn has_later_failure(part: &Expr, columns: &dyn ExprSchema) -> bool {
     }
 }
 
-/// Whether a part of a condition is the same for all rows: what comes after it may not be asked for at all.
+/// Whether a part of a condition is the same for all rows, so that the parts after it may never be evaluated.
 fn decides_for_all(condition: &Expr) -> bool {
     match condition {
         Expr::BinaryExpr(BinaryExpr { left, right, op: Operator::And | Operator::Or }) => {
@@ -108,7 +108,7 @@ fn of_node(node: LogicalPlan, props: &ExecutionProps) -> Result<Transformed<Logi
     }
 }
 
-/// Conditions that cannot fail, and those that can.
+/// Splits conditions into those that cannot fail and those that can.
 fn apart(conditions: Vec<Expr>, columns: &dyn ExprSchema) -> Result<(Vec<Expr>, Vec<Expr>)> {
     let conditions = conditions.into_iter().map(unmarked).collect::<Result<Vec<_>>>()?;
     // Nothing may overtake a fence.

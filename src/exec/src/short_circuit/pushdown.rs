@@ -20,7 +20,7 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use quiver_base::SqlType;
 use std::sync::Arc;
 
-/// The rule, in the place of DataFusion's.
+/// The rule that replaces DataFusion's filter pushdown.
 #[derive(Debug, Default)]
 pub(crate) struct PushDownFiltersInOrder(PushDownFilter);
 
@@ -138,8 +138,8 @@ fn stops_conditions(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Whether an aggregate has a row where it had none to read: a condition on groups without a column of them (`HAVING $1 > 1`) would
-/// leave that row if it were moved below.
+/// Whether an aggregate returns a row even for an empty input. A condition without columns, such as `HAVING $1 > 1`, would
+/// not remove that row if it were moved below the aggregate.
 fn has_row_of_nothing(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Aggregate(aggregate) => {
@@ -155,7 +155,7 @@ fn is_shared(plan: &LogicalPlan) -> bool {
 }
 
 fn in_filter(mut filter: Filter) -> Result<LogicalPlan> {
-    // The rule would put them together by itself, and then in its own order.
+    // Merge adjacent filters here, because DataFusion's rule would merge them in its own order.
     while let LogicalPlan::Filter(below) = filter.input.as_ref() {
         let first = split_conjunction(&below.predicate);
         let then = split_conjunction(&filter.predicate).into_iter().filter(|it| !first.contains(it));
@@ -163,7 +163,7 @@ fn in_filter(mut filter: Filter) -> Result<LogicalPlan> {
         let predicate = all.unwrap_or_else(|| filter.predicate.clone());
         filter = Filter::try_new(predicate, below.input.clone())?;
     }
-    // Of several bounds of a column the rule keeps the tightest, and takes NULL for the least value.
+    // Among several bounds on a column, DataFusion's rule keeps the tightest, and treats NULL as the least value.
     if split_conjunction(&filter.predicate).into_iter().any(is_bound_by_null) {
         filter.predicate = lit(false);
     }
@@ -198,7 +198,7 @@ fn in_join(join: Join) -> LogicalPlan {
     LogicalPlan::Join(Join { on, filter, ..join.clone() })
 }
 
-/// The conjunction with marks; `None` if it needs none.
+/// Marks the conjuncts that can fail, so that they keep their order. Returns `None` if no mark is needed.
 fn in_turn(conditions: &Expr, columns: &Columns<'_>) -> Option<Expr> {
     let fails = |part: &Expr| !is_marked(part) && failure(part, columns) == Failure::Common;
     if !split_conjunction(conditions).into_iter().any(fails) {
@@ -208,7 +208,7 @@ fn in_turn(conditions: &Expr, columns: &Columns<'_>) -> Option<Expr> {
     let mut changed = Vec::new();
     for part in split_conjunction_owned(conditions.clone()) {
         if is_join_key(&part) {
-            // A mark would hide what rows are joined by.
+            // A mark would hide the join key.
             changed.push(part);
             continue;
         }
@@ -230,8 +230,8 @@ fn is_join_key(condition: &Expr) -> bool {
     !left.is_empty() && !right.is_empty() && apart
 }
 
-/// What an outer join compares, which it works out for all rows of both sides: `a.val::int = b.id` beside `a.kind = 'num'` is NULL, which equals
-/// nothing, for rows of another kind. `None` if nothing of it can fail there.
+/// Guards the keys of an outer join, which it evaluates for all rows of both sides. With `a.val::int = b.id` and
+/// `a.kind = 'num'`, the key becomes NULL for rows of another kind, and so matches nothing. `None` if no key needs a guard.
 fn guarded_keys(join: &Join, columns: &Columns<'_>) -> Option<Vec<(Expr, Expr)>> {
     let filter = join.filter.as_ref().filter(|_| join.join_type != JoinType::Inner)?;
     let mut changed = false;
@@ -246,7 +246,7 @@ fn guarded_keys(join: &Join, columns: &Columns<'_>) -> Option<Vec<(Expr, Expr)>>
             Failure::Common => conjunction(split_conjunction(filter).into_iter().filter(decides).cloned()),
             _ => None,
         };
-        // The rule is asked again and again.
+        // The rule runs repeatedly, and must not guard a key twice.
         let is_done = |when: &Expr| matches!(key, Expr::Case(case) if case.when_then_expr.iter().any(|(own, _)| **own == *when));
         match when.filter(|when| !is_done(when)) {
             Some(when) => {
@@ -322,7 +322,8 @@ fn conditions_that_fail(plan: &LogicalPlan) -> Vec<Expr> {
     all.filter(|condition| is_marked(condition)).cloned().collect()
 }
 
-/// From `a.id = b.id` and a condition on `a.id` the rule infers the same one on `b.id`, which may fail on rows that are not joined.
+/// Removes inferred conditions that can fail. From `a.id = b.id` and a condition on `a.id`, DataFusion infers the same
+/// condition on `b.id`, which may fail on rows that are not joined.
 fn without_inferred(plan: LogicalPlan, own: &[Expr]) -> LogicalPlan {
     match plan {
         LogicalPlan::Filter(mut filter) => {
@@ -360,8 +361,8 @@ fn has_volatile_keys(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.iter().any(Expr::is_volatile))
 }
 
-/// The volatile conditions of a filter and a filter of the others, if the volatile ones would be evaluated for other rows below its
-/// input, or for both sides of a join.
+/// Splits a filter into its volatile conditions and a filter of the others. This applies if pushing the volatile conditions
+/// down would evaluate them for other rows, or for both sides of a join.
 fn volatile_above(filter: &Filter) -> Result<Option<(Expr, Option<LogicalPlan>)>> {
     use LogicalPlan::{Aggregate, Distinct, Extension, Join, Unnest, Window};
     let changes_rows = matches!(*filter.input, Aggregate(_) | Distinct(_) | Extension(_) | Join(_) | Unnest(_) | Window(_))

@@ -34,10 +34,10 @@ pub trait SystemRelation: Debug + Send + Sync {
     /// About how many objects and stored rows a scan of the whole relation visits.
     fn scan_cost(&self) -> usize;
 
-    /// The same for a lookup. `None` if no index finds these keys.
+    /// The cost of a lookup, in the same unit. `None` if no index finds these keys.
     fn lookup_cost(&self, lookup: Lookup<'_>) -> Option<usize>;
 
-    /// At least all values of `column` that begin with `prefix`. `None` if no index has the values in order.
+    /// A superset of the values of `column` that begin with `prefix`. `None` if no index has the values in order.
     fn values_with_prefix(&self, column: usize, prefix: &str) -> Option<Vec<String>>;
 
     /// Generates `columns` of at least the rows that `lookup` asks for, in the order of the whole relation. `schema` describes these columns.

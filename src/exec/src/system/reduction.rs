@@ -22,7 +22,7 @@ use std::sync::{Arc, LazyLock, Weak};
 const SOURCE_ROWS_MAX: usize = 2_000;
 /// A scan with more rows does not run inline, and a cached plan does not retain its rows.
 const FEW_ROWS_MAX: usize = 256;
-/// A filter is assumed to pass one in so many rows, as in DataFusion.
+/// A filter is assumed to pass one in this many rows, as in DataFusion.
 const FILTER_RATIO: usize = 5;
 
 /// Values that a column is compared with.
@@ -67,7 +67,7 @@ impl Scan {
         Ok(Scan { relation, columns, schema, predicate: None, restrictions: Vec::new() })
     }
 
-    /// How many of so many rows are expected to pass the predicate.
+    /// The number of rows, out of `rows`, that are expected to pass the predicate.
     pub(super) fn passing(&self, rows: usize) -> usize {
         if self.predicate.is_some() { rows.div_ceil(FILTER_RATIO) } else { rows }
     }

@@ -22,7 +22,7 @@ pub(crate) struct Members {
     /// The non-NULL values.
     values: ArrayRef,
     has_null: bool,
-    /// Not even a value that no row can have.
+    /// Whether the original list was empty, before any values that no row can have were removed.
     is_empty: bool,
     set: OnceLock<Arc<Set>>,
     sorted: OnceLock<Option<ArrayRef>>,
@@ -44,7 +44,8 @@ impl Hash for Members {
 }
 
 impl Members {
-    /// Of the only row of a list, which is not NULL, to be compared with values of a type. `None` if they are of another one, or make no set.
+    /// The members of the only row of `list`, which must not be NULL, to be compared with values of type `ty`. Returns `None`
+    /// if they are of another type or cannot form a set.
     pub(crate) fn of(list: &ListArray, ty: &DataType) -> Result<Option<Members>> {
         Self::of_array(&list.value(0), ty)
     }
@@ -52,7 +53,7 @@ impl Members {
     /// The members of an array, to be compared with values of type `ty`. `None` if they are of another type or cannot form a set.
     pub(super) fn of_array(values: &ArrayRef, ty: &DataType) -> Result<Option<Members>> {
         let mut values = values.clone();
-        // An array of arrays has the items of these.
+        // A multidimensional array is flattened to its items.
         while !are_alike(values.data_type(), ty)
             && let Some(lists) = values.as_list_opt::<i32>()
         {
@@ -66,7 +67,7 @@ impl Members {
         Members::of_items(values, is_empty).map(Some)
     }
 
-    /// The members of a list of items that make a set.
+    /// The members for these items, whose type must be able to form a set.
     pub(super) fn of_items(items: ArrayRef, is_empty: bool) -> Result<Members> {
         let has_null = items.null_count() > 0;
         let values = if has_null { filter(&items, &is_not_null(&items)?)? } else { items };
@@ -85,8 +86,8 @@ impl Members {
         Members { values, has_null, is_empty, set, sorted, digest }
     }
 
-    /// As values of a type whose values have all been cast to theirs without loss; those that it has not are left out. `None` if it is no such
-    /// type.
+    /// Casts the members to the narrower type `ty`, leaving out those that it cannot hold. Returns `None` unless every value of
+    /// `ty` converts to the members' type without loss.
     pub(super) fn narrowed(&self, ty: &DataType) -> Result<Option<Members>> {
         if !widens_exactly(ty, self.values.data_type()) {
             return Ok(None);
@@ -98,7 +99,7 @@ impl Members {
         Ok(Some(Members::new(narrow, self.has_null, self.is_empty)))
     }
 
-    /// How many values.
+    /// The number of non-NULL values.
     pub(crate) fn len(&self) -> usize {
         self.values.len()
     }
@@ -113,7 +114,7 @@ impl Members {
         &self.values
     }
 
-    /// All items, if they are few and of a type whose equal values are written alike.
+    /// All items, if they are few and of a type in which equal values have the same representation.
     pub(super) fn short(&self, max: usize) -> Result<Option<Vec<ScalarValue>>> {
         let ty = self.values.data_type();
         let has_several_forms = ty.is_nested() || ty.is_floating() || *ty == DataType::LargeBinary;
@@ -129,7 +130,7 @@ impl Members {
         Ok((!items.is_empty()).then_some(items))
     }
 
-    /// Whether each value is one of the list, or not if negated; NULL where that cannot be known.
+    /// Tests whether each value is in the list, or is not if `negated`. The result is NULL where that is unknown.
     pub(super) fn look_up(&self, values: &ColumnarValue, negated: bool) -> Result<ColumnarValue> {
         match values {
             ColumnarValue::Array(values) => {
@@ -154,7 +155,7 @@ impl Members {
         let found = self.set()?.find(&Forms::of(rows).map_err(quiver_types::to_datafusion)?);
         let mut known = rows.logical_nulls();
         if self.has_null {
-            // It may be equal to the one that is not known.
+            // A value that was not found may equal the list's NULL, so its result is NULL.
             known = NullBuffer::union(known.as_ref(), Some(&NullBuffer::new(found.clone())));
         }
         Ok(BooleanArray::new(if negated { !&found } else { found }, known))
@@ -168,7 +169,7 @@ impl Members {
         Ok(self.set.get_or_init(|| set).clone())
     }
 
-    /// The values in their order; `None` for types whose statistics may have another one.
+    /// The sorted values. `None` for types whose statistics may use a different order.
     fn sorted(&self) -> Option<&ArrayRef> {
         let sort = || {
             let ty = self.values.data_type();
@@ -178,7 +179,7 @@ impl Members {
         self.sorted.get_or_init(sort).as_ref()
     }
 
-    /// Takes out containers that no value can be in, by the least and the greatest that each has; NULL where that is not known.
+    /// Clears `may_match` for each container whose range from `least` to `greatest` holds no member. A NULL bound is unknown.
     pub(crate) fn rule_out(&self, least: &ArrayRef, greatest: &ArrayRef, may_match: &mut [bool]) {
         let Some(sorted) = self.sorted() else { return };
         let compare = |bounds: &ArrayRef| make_comparator(sorted, bounds, SortOptions::default());
@@ -187,7 +188,7 @@ impl Members {
             if least.is_null(container) || greatest.is_null(container) {
                 continue;
             }
-            // The first that is not too small.
+            // Find the first member that is not below the container's minimum.
             let (mut first, mut end) = (0, sorted.len());
             while first < end {
                 let middle = first + (end - first) / 2;
@@ -200,7 +201,7 @@ impl Members {
         }
     }
 
-    /// What tells the list from all others.
+    /// A SHA-256 digest that identifies the list.
     pub(crate) fn digest(&self) -> Result<&str> {
         if let Some(digest) = self.digest.get() {
             return Ok(digest);
@@ -215,7 +216,7 @@ impl Members {
     }
 }
 
-/// Whether values of both types can be compared as they are: vectors of some dimensions with those of any, too.
+/// Whether values of the two types can be compared without a cast. This includes vectors with and without a fixed dimension.
 fn are_alike(one: &DataType, other: &DataType) -> bool {
     let item = |ty: &DataType| match ty {
         DataType::FixedSizeList(item, _) | DataType::List(item) => Some(item.data_type().clone()),
@@ -224,7 +225,7 @@ fn are_alike(one: &DataType, other: &DataType) -> bool {
     one.equals_datatype(other) || item(one).is_some_and(|item_type| Some(item_type) == item(other))
 }
 
-/// Each value once.
+/// Removes duplicates. An array with NULLs, or of a type that cannot form a set, is returned unchanged.
 pub(crate) fn distinct(values: &ArrayRef) -> Result<ArrayRef> {
     if values.len() < 2 || values.null_count() > 0 || !Forms::exist(values.data_type()) {
         return Ok(values.clone());
@@ -236,7 +237,7 @@ pub(crate) fn distinct(values: &ArrayRef) -> Result<ArrayRef> {
     }
 }
 
-/// Whether each value of one type of numbers is one of the other, too, and different ones stay different.
+/// Whether every value of one numeric type converts to the other exactly, so that distinct values stay distinct.
 pub(crate) fn widens_exactly(narrow: &DataType, wide: &DataType) -> bool {
     use DataType::{Decimal128, Decimal256, Float32, Float64, Int16, Int32};
     match wide {

@@ -24,11 +24,11 @@ use last_list::LastList;
 use quiver_functions::Properties;
 use std::sync::{Arc, LazyLock};
 
-/// Lists of so few values become IN, of which the engine knows more.
+/// Lists shorter than this become IN lists, which the engine can optimise better.
 const SHORT_MAX: usize = 20;
 
-/// `x = ANY (list)`, or `x <> ALL (list)` if negated, as a function of both. `each` does it where every row has a list of its own, and says what the
-/// function is called.
+/// The function for `x = ANY (list)`, or for `x <> ALL (list)` if negated, with `x` and the list as its arguments. `each`
+/// evaluates it if every row has its own list, and provides the function's name.
 pub fn one_of(each: Arc<ScalarUDF>, negated: bool) -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(OneOf { each, negated, last_list: None }))
 }
@@ -44,7 +44,7 @@ pub(crate) struct OneOf {
 }
 
 impl OneOf {
-    /// What a call in a logical plan compares with which list. `None` if it is negated.
+    /// The tested value and the list of a call in a logical plan. `None` if the call is negated.
     pub(crate) fn of_call(expr: &Expr) -> Option<(&Expr, &Expr)> {
         let Expr::ScalarFunction(call) = expr else { return None };
         let own = call.func.inner().downcast_ref::<OneOf>()?;
@@ -67,7 +67,8 @@ impl OneOf {
         own.and_then(|own| own.last_list.as_ref()).into_iter().for_each(LastList::clear);
     }
 
-    /// A call in a physical plan whose list has become a literal, with the set in its place. `None` if it is none, or its values make no set.
+    /// Rewrites a physical call whose list has become a literal as a set lookup. Returns `None` for other expressions, or if
+    /// the values cannot form a set.
     pub(crate) fn with_set(
         expr: &Arc<dyn PhysicalExpr>,
         schema: &Schema,
@@ -93,7 +94,7 @@ impl OneOf {
     }
 }
 
-/// What a cast is of that loses nothing.
+/// The operand of a cast.
 fn uncast(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
     expr.downcast_ref::<CastExpr>().map(CastExpr::expr)
 }
@@ -160,7 +161,7 @@ impl OneOf {
         }
         let ty = info.get_data_type(value)?;
         let Some(members) = Members::of(list, &ty)? else { return Ok(None) };
-        // NULL is in no list, but of an empty one that is known.
+        // An empty list decides the result even for a NULL value.
         if members.is_empty() && matches!(value, Expr::Column(_)) {
             return Ok(Some(Expr::Literal(ScalarValue::Boolean(Some(self.negated)), None)));
         }
@@ -183,7 +184,7 @@ impl OneOf {
     }
 }
 
-/// Whether its only argument is one of some values, or none of them.
+/// The function that tests whether its only argument is in a constant set, or is not if negated.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Listed {
     members: Members,
@@ -211,14 +212,14 @@ impl Listed {
 
     /// A physical expression that calls this membership test on `value`.
     pub(crate) fn over(self, value: Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
-        // Nothing of it is looked at, and making one for each run takes long.
+        // The function never reads the options, and creating them for each run is slow.
         static CONFIG: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
         let (name, field) = (self.name.clone(), Arc::new(Field::new(&self.name, DataType::Boolean, true)));
         let set = Arc::new(ScalarUDF::new_from_impl(self));
         Arc::new(ScalarFunctionExpr::new(&name, set, vec![value], field, CONFIG.clone()))
     }
 
-    /// Whether a value over columns of `schema` is one of an array's. `None` if these make no set.
+    /// An expression that tests whether a value over `schema` is among `values`. `None` if they cannot form a set.
     pub(crate) fn of_values(
         value: &Arc<dyn PhysicalExpr>,
         values: &ArrayRef,
@@ -234,7 +235,7 @@ impl Listed {
         call.fun().inner().downcast_ref::<Listed>().map(|own| &own.members)
     }
 
-    /// What a call in a logical plan looks for, if that is to be found.
+    /// The tested value and the members of a membership test in a logical plan, unless the test is negated.
     pub(crate) fn of_call(expr: &Expr) -> Option<(&Expr, &Members)> {
         let Expr::ScalarFunction(call) = expr else { return None };
         let own = call.func.inner().downcast_ref::<Listed>().filter(|own| !own.negated)?;
@@ -277,7 +278,7 @@ impl ScalarUDFImpl for Listed {
     }
 }
 
-/// The items of an array, of arrays of any depth.
+/// The items of an array, flattened from any depth.
 pub(crate) fn leaves(mut items: ArrayRef, ty: &DataType) -> ArrayRef {
     while !ty.is_nested()
         && let Some(lists) = items.as_list_opt::<i32>()
@@ -288,7 +289,7 @@ pub(crate) fn leaves(mut items: ArrayRef, ty: &DataType) -> ArrayRef {
     items
 }
 
-/// Whether every value of one type of whole numbers is one of the other, too.
+/// Whether both types are signed integers and `wide` is strictly wider.
 pub(crate) fn widens(narrow: &DataType, wide: &DataType) -> bool {
     let bytes = |ty: &DataType| ty.is_signed_integer().then(|| ty.primitive_width()).flatten();
     bytes(narrow).zip(bytes(wide)).is_some_and(|(narrow, wide)| narrow < wide)

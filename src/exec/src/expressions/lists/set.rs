@@ -11,7 +11,7 @@ use quiver_base::{Error, Result};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-/// The bytes of each value. What is NULL has some, too, which mean nothing.
+/// The encoded bytes of each value. A NULL also has bytes, which are meaningless.
 #[derive(Debug)]
 pub(super) struct Forms {
     bytes: Buffer,
@@ -22,19 +22,19 @@ pub(super) struct Forms {
 /// Where a value's bytes begin and end.
 #[derive(Debug)]
 enum Ends {
-    /// All have as many.
+    /// All values have this number of bytes.
     Width(usize),
-    /// At these places, counted in units of so many bytes.
+    /// The values lie at these offsets, which count units of the given number of bytes.
     Offsets(OffsetBuffer<i32>, usize),
 }
 
 impl Forms {
-    /// Whether values of a type have such bytes.
+    /// Whether values of a type can be encoded.
     pub(super) fn exist(ty: &DataType) -> bool {
         match ty {
             DataType::Boolean | DataType::FixedSizeBinary(_) | DataType::Utf8 | DataType::Binary => true,
             DataType::LargeBinary => true,
-            // Spans that are equal are written in many ways.
+            // Equal intervals have many representations.
             DataType::Interval(_) => false,
             // Vectors.
             DataType::FixedSizeList(item, _) | DataType::List(item) => item.data_type().is_floating(),
@@ -93,7 +93,7 @@ impl Forms {
         &self.bytes[start..end]
     }
 
-    /// All that the values are, in pieces.
+    /// The whole encoding in pieces: the offsets, if there are any, and then the bytes.
     pub(super) fn pieces(&self) -> impl Iterator<Item = &[u8]> {
         let lengths: &[u8] = match &self.ends {
             Ends::Width(_) => &[],
@@ -103,7 +103,7 @@ impl Forms {
     }
 }
 
-/// The bytes of numbers and times, and how many each has. There is one zero and one NaN.
+/// The bytes of numbers and times, and the width of each value. Zeros and NaNs are normalised to one representation each.
 fn numbers(values: &ArrayRef) -> Result<(Buffer, usize)> {
     macro_rules! floats {
         ($type:ty, $zero:expr, $nan:expr) => {{
@@ -127,17 +127,17 @@ fn numbers(values: &ArrayRef) -> Result<(Buffer, usize)> {
     Ok((data.buffers()[0].slice_with_length(data.offset() * width, values.len() * width), width))
 }
 
-/// A set of values, which stay where they are.
+/// A hash set that refers to its values by their positions.
 #[derive(Debug)]
 pub(super) struct Set {
     forms: Forms,
-    /// Where the first of each is.
+    /// The position of the first occurrence of each value.
     places: HashTable<u32>,
     hasher: DefaultHashBuilder,
 }
 
 impl Set {
-    /// Of an array without NULLs.
+    /// Builds the set of an array without NULLs.
     pub(super) fn of(values: &ArrayRef) -> Result<Set> {
         let forms = Forms::of(values)?;
         let hasher = DefaultHashBuilder::default();
@@ -164,7 +164,7 @@ impl Set {
         BooleanBuffer::collect_bool(rows.len(), |row| self.has(rows.at(row)))
     }
 
-    /// Where each different value is first, in their order.
+    /// The position of the first occurrence of each distinct value, in ascending order.
     pub(super) fn firsts(&self) -> Vec<u32> {
         let mut places: Vec<u32> = self.places.iter().copied().collect();
         places.sort_unstable();

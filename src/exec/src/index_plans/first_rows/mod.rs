@@ -39,10 +39,10 @@ use quiver_storage::FirstRows;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The rows that are needed of an operator, by expressions over its output.
+/// The rows that are needed from an operator, described by expressions over its output.
 pub(crate) type Needed = FirstRows<PhysicalSortExpr>;
 
-/// The rule.
+/// The rule that tells scans which rows are needed.
 #[derive(Debug)]
 pub(crate) struct FirstRowsByIndex;
 
@@ -102,7 +102,8 @@ fn pushed_to_windows(
     }
 }
 
-/// Tells the scan right below a join which of the rows with a partner are needed. It can find these once the join has told it all its keys.
+/// Tells the scan directly below a join which of the rows with a partner are needed. The scan can find them once the join has
+/// passed down all its keys.
 fn pushed_for_keys(
     plan: Arc<dyn ExecutionPlan>,
     needed: Option<Needed>,
@@ -118,7 +119,7 @@ fn pushed_for_keys(
     plan.map_children(|input| pushed_for_keys(input, below.clone()))
 }
 
-/// What an operator needs of one of its inputs to give the needed rows.
+/// The rows that an operator needs from one of its inputs to produce the `needed` rows.
 fn of_input(plan: &Arc<dyn ExecutionPlan>, input: usize, needed: Option<Needed>) -> Option<Needed> {
     if let Some(rows) = plan.fetch() {
         return of_limited(plan, rows);
@@ -137,14 +138,14 @@ fn of_input(plan: &Arc<dyn ExecutionPlan>, input: usize, needed: Option<Needed>)
         return translated(needed, |key| substitute(key.clone(), &outputs).ok());
     }
     let keeps_rows = matches!(role(plan), Role::Passes | Role::Moves | Role::Unites | Role::Sorts);
-    // Which of equal rows comes first may be up to a sort in between.
+    // A sort in between may decide the order of equal rows.
     let is_sort = role(plan) == Role::Sorts;
     needed
         .filter(|_| keeps_rows)
         .map(|needed| Needed { has_more_keys: needed.has_more_keys || is_sort, ..needed })
 }
 
-/// What an operator with a limit needs: the first rows in its own order, or in that of its input if it does nothing else.
+/// The rows that an operator with a limit needs: the first in its own order, or in its input's order if it does not sort.
 fn of_limited(plan: &Arc<dyn ExecutionPlan>, rows: usize) -> Option<Needed> {
     if let Some(sort) = plan.downcast_ref::<SortExec>() {
         return Some(Needed::of_sort(sort.expr().to_vec(), rows));
@@ -162,7 +163,7 @@ fn translated(
     needed.map(|key| Some(PhysicalSortExpr::new(below(&key.expr)?, key.options)))
 }
 
-/// One row of each group, the groups in any order.
+/// A request for one row of each group, with the groups in any order.
 fn one_of_each<'a>(
     keys: impl Iterator<Item = &'a Arc<dyn PhysicalExpr>>,
     order_by: Vec<PhysicalSortExpr>,
@@ -208,7 +209,7 @@ fn is_group_value(call: &AggregateFunctionExpr) -> bool {
     call.fun().name() == "group_value"
 }
 
-/// The order whose first row of a group says all that an aggregate gives for it; `None` if it needs more rows.
+/// The order in which the first row of a group determines an aggregate's whole result. `None` if it needs more rows.
 pub(crate) fn deciding_order(aggregate: &AggregateExec) -> Option<Vec<PhysicalSortExpr>> {
     let order = |call: &Arc<AggregateFunctionExpr>| match (call.fun().name(), call.expressions().as_slice()) {
         (name @ ("min" | "max"), [value]) => {
@@ -242,7 +243,7 @@ fn of_joined(join: &HashJoinExec, input: usize, needed: Option<Needed>) -> Optio
     of_side(join, columns, needed?)
 }
 
-/// What a join by one key needs of those rows of its right side that have a partner: each of them is in the result at least once.
+/// The rows that a join on one key needs among the right side's rows with a partner. Each is in the result at least once.
 fn of_partners_in(join: &HashJoinExec, needed: Needed) -> Option<Needed> {
     let first = match join.join_type() {
         JoinType::Inner => join.left().schema().fields().len(),
@@ -255,7 +256,7 @@ fn of_partners_in(join: &HashJoinExec, needed: Needed) -> Option<Needed> {
     of_side(join, first..usize::MAX, needed).filter(|needed| is_by_key && needed.group_by.is_empty())
 }
 
-/// The needed rows by keys over the side that has these of a join's columns.
+/// Rewrites the needed rows in terms of the join input that provides these columns.
 fn of_side(join: &HashJoinExec, columns: Range<usize>, needed: Needed) -> Option<Needed> {
     translated(needed, |key| {
         let column = key.downcast_ref::<Column>()?;

@@ -77,7 +77,7 @@ pub(crate) struct OpenLoops(Mutex<Vec<(Plan, Pairs)>>);
 
 type Batches = BoxStream<'static, Result<RecordBatch>>;
 
-/// The rule. It runs on the finished plan, so that all other rules see DataFusion's joins.
+/// The rule that introduces index joins. It runs on the finished plan, so that all other rules see DataFusion's joins.
 #[derive(Debug)]
 pub(crate) struct IndexJoins;
 
@@ -146,11 +146,11 @@ fn promises_nothing(join: &Plan) -> bool {
             || matches!(partitioning, Partitioning::UnknownPartitioning(_)))
 }
 
-/// The operator. The first partition that is polled reads the outer side and runs the loop. If another join follows, it hands that to
-/// the other partitions.
+/// The index join operator. The first partition that is polled reads the outer side and runs the loop. If it falls back to
+/// another join method, it passes that join to the other partitions.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexJoinExec {
-    /// The join that it stands in for. Only copies of it are executed.
+    /// The join that this operator replaces. Only copies of it are executed.
     pub(crate) join: Plan,
     pairing: Arc<Pairing>,
     sender: Arc<Mutex<Option<oneshot::Sender<Plan>>>>,
@@ -174,7 +174,7 @@ impl IndexJoinExec {
         })
     }
 
-    /// The result for these outer rows, if a short loop finds it without waiting for another machine.
+    /// The result for these outer rows, if a short loop finds it without waiting for the network.
     pub(crate) fn loop_inline(
         &self,
         outer: &[RecordBatch],
@@ -347,7 +347,7 @@ impl Driver {
             true => join,
             false => SpillingJoinExec::with_collected([of_outer, of_inner], join),
         };
-        // No other partition may be waiting.
+        // The send fails if no other partition is waiting, which is fine.
         drop(sender.send(join.clone()));
         Ok(join.execute(partition, task)?.boxed())
     }

@@ -27,7 +27,7 @@ use quiver_types::{only_value, to_datafusion};
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
-/// The outer rows of the first slice, which is all that a small LIMIT needs, and of the largest.
+/// The number of outer rows in the first slice, which is enough for a small LIMIT, and in the largest slice.
 const SLICE_ROWS: [usize; 2] = [32, 2_048];
 /// A slice ends early once its outer rows have this many candidates.
 const SLICE_ENTRIES_MAX: usize = 65_536;
@@ -38,10 +38,10 @@ const RUN_ROWS_MIN: usize = 64;
 const SETUP_COST: usize = 4_000;
 /// Comparing an outer row with this many inner rows costs as much as one search that finds one entry.
 const COMPARED_ROWS_MAX: u64 = 4 * (SEARCH_COST + ENTRY_COST) as u64;
-/// The loop may spend this share of its budget before it looks at how many outer rows there are.
+/// The loop may spend its budget divided by this number before it checks how many outer rows there are.
 const SPECULATIVE_SHARE: usize = 16;
 
-/// What the loop needs of its plan.
+/// The parts of the plan that the loop needs.
 #[derive(Debug)]
 pub(super) struct Pairing {
     pub(super) join: Join,
@@ -132,7 +132,7 @@ impl Pairs {
         }))
     }
 
-    /// A loop that has finished, ready for other outer rows.
+    /// Resets a finished loop for a new set of outer rows.
     pub(super) fn restarted(mut self) -> Pairs {
         self.returned.clear();
         (self.scan.spent, self.joined_rows, self.slice_rows) = (0, 0, SLICE_ROWS[0]);
@@ -176,7 +176,7 @@ impl Pairs {
         }
     }
 
-    /// Searches the index for the next outer rows, or tells why it does not.
+    /// Searches the index for the next slice of outer rows. The inner `Err` is the reason why no slice was started.
     fn next_slice(&mut self) -> Result<Result<Slice, Step>> {
         // A semi-join that returns inner rows cannot change its method halfway, because it would return some twice.
         let is_whole = self.pairing.join.kind == JoinType::RightSemi && self.budget.is_some();

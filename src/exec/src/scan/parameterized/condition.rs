@@ -73,7 +73,7 @@ enum Test {
 /// The values of a comparison for some outer rows.
 pub(crate) struct Values {
     given: ArrayRef,
-    /// The same in the column's type: rounded, or NULL if they are beyond its range.
+    /// The given values in the column's type: rounded, or NULL if they are beyond its range.
     fitted: ArrayRef,
 }
 
@@ -124,7 +124,8 @@ impl IndexCondition {
             for (number, comparisons) in self.alternatives.iter().enumerate() {
                 let (mut constraints, mut is_possible) = (Constraints::default(), true);
                 for (comparison, values) in comparisons.iter().zip(&mut values) {
-                    // A value that fails confines nothing. The join raises the error, unless another condition guards the value.
+                    // A value that fails adds no constraint. The join raises the error, unless another condition
+                    // guards the value.
                     is_possible &= match values {
                         Some(values) => comparison.constrain(values, row, &mut constraints),
                         None => (comparison.values(&outer.slice(row, 1)))
@@ -276,7 +277,7 @@ impl Comparison {
         fitted(values, if let Test::Compare(op) = self.test { op } else { Operator::Eq }, ty).ok()
     }
 
-    /// Appends what the comparison demands for one outer row. Returns false if no row can meet it.
+    /// Appends the comparison's constraints for one outer row. Returns false if no row can meet them.
     pub(crate) fn constrain(&self, values: &Values, row: usize, constraints: &mut Constraints) -> bool {
         if values.given.is_null(row) {
             return false;
@@ -324,7 +325,7 @@ impl Comparison {
         true
     }
 
-    /// What a scan would make of the call with a constant in the place of the outer value.
+    /// The constraints that a scan would extract from the call, with a constant in place of the outer value.
     fn with_constant(&self, call: &Expression, at: usize, value: &ArrayRef) -> Result<Constraints> {
         let mut args = vec![lit(ScalarValue::try_from_array(value, 0)?); 2];
         args[at] = Arc::new(Column::new(self.field.name(), 0));
@@ -349,7 +350,7 @@ pub(crate) fn fitted(values: &ArrayRef, op: Operator, ty: &DataType) -> Result<A
     Ok(cast(&neighbour.of(values, &form).map_err(quiver_types::to_datafusion)?, ty)?)
 }
 
-/// An expression over the table without the conversions that keep different values different and in their order.
+/// Strips from an expression over the table the conversions that preserve order and keep distinct values distinct.
 pub(crate) fn uncast<'a>(expr: &'a Expression, table: &Schema) -> &'a Expression {
     let call = expr.downcast_ref::<ScalarFunctionExpr>();
     let [inner] = expr.children()[..] else { return expr };
@@ -364,7 +365,7 @@ pub(crate) fn uncast<'a>(expr: &'a Expression, table: &Schema) -> &'a Expression
         // A branch of UNION ALL has a cast that changes only the description of its column.
         types.is_some_and(|(narrow, wide)| widens_exactly(&narrow, &wide) || narrow == wide && call.is_none())
     };
-    // An index has one key for both zeros, too.
+    // An index also has a single key for 0 and -0.
     let keeps_order =
         call == Some("one_zero") || (expr.is::<CastExpr>() || call == Some("cast")) && is_wider();
     if keeps_order { uncast(inner, table) } else { expr }
