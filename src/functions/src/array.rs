@@ -1,4 +1,4 @@
-//! Arrays: comparison with ANY and ALL, subscripts, and PostgreSQL's names for what DataFusion calls otherwise.
+//! Array functions: ANY and ALL comparisons, subscripts, and PostgreSQL's names for functions that DataFusion names differently.
 
 pub(crate) mod assign;
 pub(crate) mod buckets;
@@ -29,9 +29,9 @@ use std::sync::Arc;
 /// ANY or ALL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quantifier {
-    /// True if one comparison is.
+    /// True if at least one comparison is true.
     Any,
-    /// True if every one is.
+    /// True if all comparisons are true.
     All,
 }
 
@@ -57,7 +57,7 @@ pub fn compare_array(operator: &'static str, quantifier: Quantifier) -> Function
     .made_by(Recipe::CompareArray(Symbol(operator), quantifier == Quantifier::Any))
 }
 
-/// Compares every row with the items of one list, an item after the other: a pattern is compiled once.
+/// Compares all rows with the items of one list, one item at a time, so that each pattern is compiled once.
 fn compare_with_all(
     left: &ArrayRef,
     list: &ListArray,
@@ -142,7 +142,7 @@ fn compare(
 fn compare_items(left: &ArrayRef, right: &ArrayRef, operator: &str) -> Result<BooleanArray> {
     let right = convert(right, left.data_type())?;
     let (left, right) = match left.data_type() {
-        // Spans that are equal are written in many ways.
+        // Equal intervals can have different representations.
         DataType::Interval(_) => (lengths(left)?, lengths(&right)?),
         DataType::LargeBinary => (numeric_keys(left)?, numeric_keys(&right)?),
         _ => (unsigned_zeros(left), unsigned_zeros(&right)),
@@ -167,7 +167,7 @@ fn compare_items(left: &ArrayRef, right: &ArrayRef, operator: &str) -> Result<Bo
     })
 }
 
-/// Whether vectors are equal, whatever their types say of their dimensions.
+/// Whether vectors are equal, regardless of the dimensions that their types declare.
 fn same_vectors(left: &ArrayRef, right: &ArrayRef) -> Result<BooleanArray> {
     let list = |vectors: &ArrayRef| match vectors.data_type() {
         DataType::FixedSizeList(item, _) => arrow::compute::cast(vectors, &DataType::List(item.clone())),
@@ -179,7 +179,7 @@ fn same_vectors(left: &ArrayRef, right: &ArrayRef) -> Result<BooleanArray> {
     Ok(BooleanArray::new(BooleanBuffer::collect_bool(left.len(), |row| equal(row, row).is_eq()), known))
 }
 
-/// The type that operands of different number types meet in.
+/// The common type to which operands of different numeric types are converted.
 pub(super) fn common(types: &[SqlType]) -> SqlType {
     let rank = |ty: &SqlType| match ty {
         SqlType::Int2 => 1,
@@ -207,7 +207,7 @@ fn item_type(ty: &SqlType) -> SqlType {
     }
 }
 
-/// 42804 for pgvector's types and bit strings, which have no elements in PostgreSQL's eyes.
+/// Fails with 42804 for pgvector's types and bit strings, which cannot be subscripted in PostgreSQL.
 fn check_subscriptable(ty: &SqlType) -> Result<()> {
     if !quiver_types::is_vector_like(ty) {
         return Ok(());
@@ -230,7 +230,7 @@ fn list(args: &Args<'_>, index: usize) -> Result<Option<ListArray>> {
     Ok(array.as_list_opt::<i32>().cloned())
 }
 
-/// The lengths of an array in each of its dimensions; none of an empty one.
+/// The length of each dimension of an array. An empty array has no dimensions.
 fn dimensions(list: &ListArray, row: usize) -> Vec<i64> {
     let length = i64::from(list.value_length(row));
     if length == 0 {
@@ -270,7 +270,7 @@ fn integers(args: &Args<'_>, value: impl Fn(usize, &[i64]) -> Option<i64>) -> Re
     Ok(Arc::new(shapes(args)?.into_iter().enumerate().map(found).collect::<Int32Array>()))
 }
 
-/// `[1:2][1:3]`.
+/// `array_dims`, whose result looks like `[1:2][1:3]`.
 fn array_dims(args: &Args<'_>) -> Result<ArrayRef> {
     let first = first_subscript(args.ty(0));
     let dims = shapes(args)?.into_iter().map(|dimensions| {
@@ -429,7 +429,7 @@ fn slice(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(ListArray::try_new(field, offsets, items, nulls)?))
 }
 
-/// The subscripts of a dimension as a list, backwards if asked: generate_subscripts before it is unnested.
+/// The subscripts of a dimension as a list, optionally reversed. `generate_subscripts` unnests this list.
 fn subscripts(args: &Args<'_>) -> Result<ArrayRef> {
     let wanted = args.int8(1)?;
     let backwards = if args.count() > 2 { Some(args.bool(2)?) } else { None };

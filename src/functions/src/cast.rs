@@ -1,4 +1,4 @@
-//! Casts by PostgreSQL's rules as a function, and the function that only says of which SQL type its argument is.
+//! The function that casts by PostgreSQL's rules, and the function that only labels its argument with a SQL type.
 
 use super::Function;
 use crate::recipe::{Recipe, Style, Type};
@@ -121,7 +121,7 @@ impl PgCast {
         is_string(&self.from) && !is_string(&self.to)
     }
 
-    /// A cast of an array to its own type, after which its items say what they are.
+    /// A cast of an array to its own type, which labels the items with their SQL type.
     pub fn relabelling(ty: &SqlType, style: &Arc<CastStyle>) -> Arc<ScalarUDF> {
         PgCast::udf(ty, ty, CastContext::Explicit, style)
     }
@@ -136,8 +136,9 @@ impl PgCast {
         matches!(self.to.leaf(), SqlType::Timetz(_))
     }
 
-    /// Whether it depends only on its argument and on what the statement was analysed by. This holds for a time as another kind of time or as text,
-    /// and for oids and their names. A text may contain the word for the current time, and the labels of enums change.
+    /// Whether the cast depends only on its argument and on the settings and catalog used to analyse the statement. This holds
+    /// for casts from a time to another time type or to text, and between oids and their names. It does not hold for text that
+    /// may name the current time, or for enums, whose labels can change.
     pub fn is_by_style(&self) -> bool {
         let is_one_time = |ty: &SqlType| is_time(ty) && !ty.is_array();
         let has_oids = |ty: &SqlType| is_oid(if let SqlType::Array(item) = ty { item } else { ty });
@@ -151,8 +152,7 @@ impl PgCast {
     }
 }
 
-/// Text of dates, times and names behind oids means something only in a session; so does a date in a time zone. Labels of enums are
-/// renamed.
+/// The text forms of dates, times and oid names depend on the session, as does a date in a time zone. Enum labels can be renamed.
 fn volatility(from: &SqlType, to: &SqlType) -> Volatility {
     let is_fixed = |ty: &SqlType| {
         matches!(ty, SqlType::Date | SqlType::Time(_) | SqlType::Timestamp(_) | SqlType::Interval(_))
@@ -188,7 +188,7 @@ pub fn is_time(ty: &SqlType) -> bool {
     }
 }
 
-/// Says what SQL type its argument is, where DataFusion's own expressions do not; the value stays as it is.
+/// Labels its argument with a SQL type where DataFusion's expressions would lose it. The value is unchanged.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Label {
     pub(crate) ty: SqlType,
@@ -226,10 +226,10 @@ impl ScalarUDFImpl for Label {
     }
 }
 
-/// The name of the function that only says a type.
+/// The name of the function that only labels a value with its type.
 pub const LABEL: &str = "label";
 
-/// The function that says that its argument is of a type.
+/// Returns the function that labels its argument with the type `ty`.
 pub fn label(ty: &SqlType) -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(Label {
         ty: ty.clone(),
@@ -237,7 +237,7 @@ pub fn label(ty: &SqlType) -> Arc<ScalarUDF> {
     }))
 }
 
-/// Casts days to their first instant, also those that are further away than timestamps go.
+/// Casts dates to their first instant, including dates outside the range of timestamps.
 pub fn first_instant(to: &SqlType, style: &Arc<CastStyle>) -> Function {
     let recipe = Recipe::FirstInstant(Type::of(to), Style(style.clone()));
     let (style, ty) = (style.clone(), to.clone());
@@ -261,7 +261,8 @@ pub fn first_instant(to: &SqlType, style: &Arc<CastStyle>) -> Function {
     .made_by(recipe)
 }
 
-/// The instant that stands for a day past the last timestamp, or before the first: infinity for itself, and its neighbour for any other.
+/// The instant that represents a date outside the range of timestamps. An infinite date maps to the same infinity, and any other
+/// date to the value next to that infinity.
 pub fn beyond_timestamps(day: i32) -> i64 {
     match day {
         i32::MAX => i64::MAX,

@@ -1,4 +1,4 @@
-//! What enum types say of themselves: their first and last value, and all in between.
+//! Functions that return the first value, the last value or a range of the values of an enum type.
 
 use super::{Args, Function};
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array, ListBuilder, PrimitiveBuilder};

@@ -22,7 +22,7 @@ use raw::{as_text, as_written, elements, members};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// How a part of a document is shown: as it is written, or as text.
+/// Converts a part of a document to a result: either its JSON unchanged, or its text.
 pub(super) type Show = fn(&str) -> Result<Option<Cow<'_, str>>>;
 
 /// An operator of json or jsonb by its symbol.
@@ -112,7 +112,7 @@ fn get(args: &Args<'_>, show: Show) -> Result<ArrayRef> {
         };
         let key = keys.value(of_key);
         let found = match by_number {
-            // A jsonb that is no container is an array of one item.
+            // A scalar jsonb is treated as an array of one item.
             true if of_jsonb && !document.text.starts_with(['[', '{']) => {
                 matches!(key, "0" | "-1").then_some(document.text)
             }
@@ -136,7 +136,7 @@ fn path(args: &Args<'_>, show: Show) -> Result<ArrayRef> {
     })
 }
 
-/// Whether one argument contains the other; `order` says which is the whole.
+/// Tests whether one argument contains the other. `order` holds the indexes of the container and of the contained value.
 fn containment(name: &str, order: [usize; 2]) -> Function {
     let test = Function::new(name, Volatility::Immutable, SqlType::Bool, move |args| {
         let [wholes, parts] = [args.text(order[0])?, args.text(order[1])?];

@@ -25,7 +25,7 @@ const RESULT_BYTES_MAX: usize = 256 << 20;
 /// The most bytes of the results of a batch of rows. With one more result, they still fit Arrow's 32-bit offsets.
 const BATCH_BYTES_MAX: usize = 1 << 30;
 
-/// What a function makes of the items that a path yields.
+/// How a function turns the items that a path yields into its result.
 #[derive(Clone, Copy)]
 enum Form {
     Exists,

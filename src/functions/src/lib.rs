@@ -1,5 +1,5 @@
-//! PostgreSQL's functions and operators that DataFusion lacks or defines differently, and those of vectors. Those that read the
-//! session, the cluster or the system catalogs are in the crate `sql`.
+//! The vector functions, and the PostgreSQL functions and operators that DataFusion lacks or defines differently. Functions that
+//! read the session, the cluster or the system catalogs are in the crates `backends` and `pg-catalog`.
 
 mod aggregates;
 mod array;
@@ -109,28 +109,28 @@ use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
-/// The result type, from the arguments' types.
+/// Computes the result type from the argument types.
 type Returns = Arc<dyn Fn(&[SqlType]) -> Result<SqlType> + Send + Sync>;
-/// The work.
+/// Computes the result from the arguments.
 type Body = Arc<dyn Fn(&Args<'_>) -> Result<ArrayRef> + Send + Sync>;
 
-/// A scalar function made from a closure. Arguments come as they are; the body asks for the types it wants.
+/// A scalar function made from a closure. Arguments are not coerced: the body casts them to the types that it needs.
 pub struct Function {
     name: String,
-    /// How it prints as an operator between its arguments; a function otherwise.
+    /// The infix operator that a call is printed as. `None` prints it as a function call.
     operator: Option<&'static str>,
     returns: Returns,
-    /// The type of every call.
+    /// The result type, if it is the same for every call.
     fixed: Option<SqlType>,
-    /// Gives NULL for any argument that is.
+    /// Whether the result is NULL if any argument is NULL.
     strict: bool,
-    /// The body wants an argument that is the same for all rows once, and not once a row.
+    /// Whether the body receives a constant argument as a single row instead of repeated for each row.
     keeps_constants: bool,
     body: Body,
     signature: Signature,
     /// It is `None` for a function that checks for a cancel itself.
     pace: Option<Pace>,
-    /// How another node makes it, if it is in no table of functions and needs no catalog.
+    /// How another node can rebuild the function, if it is in no function table and needs no catalog.
     recipe: Option<Recipe>,
     /// Where the results for the pieces of a batch are reserved, if they may be long.
     memory: Option<Arc<MemoryBudget>>,
@@ -148,7 +148,7 @@ impl Function {
         Function { fixed, ..Self::typed(name, volatility, move |_| Ok(returns.clone()), body) }
     }
 
-    /// A function whose type depends on its arguments'.
+    /// A function whose result type depends on the types of its arguments.
     pub fn typed(
         name: &str,
         volatility: Volatility,
@@ -181,13 +181,13 @@ impl Function {
         self
     }
 
-    /// Printed between its arguments.
+    /// Makes calls print as an infix operator.
     pub fn operator(mut self, operator: &'static str) -> Function {
         self.operator = Some(operator);
         self
     }
 
-    /// Constants come as arrays of one row: see [`Args::is_constant`].
+    /// Passes constants to the body as arrays of one row. See [`Args::is_constant`].
     pub fn keeping_constants(mut self) -> Function {
         self.keeps_constants = true;
         self
@@ -199,9 +199,9 @@ impl Function {
         self
     }
 
-    /// As DataFusion wants it.
+    /// Converts the function to a DataFusion UDF.
     pub fn udf(mut self) -> Arc<ScalarUDF> {
-        // "variadic any" wants one argument at least.
+        // `VariadicAny` requires at least one argument.
         let volatility = self.signature.volatility;
         self.strict = quiver_types::catalog::is_strict(self.name.strip_suffix("_list").unwrap_or(&self.name));
         self.signature = Signature::one_of(
@@ -235,7 +235,7 @@ impl Hash for Function {
     }
 }
 
-/// The type of a call whatever its arguments are; `None` if it depends on them, or is not known here.
+/// The result type of a function, or `None` if it depends on the arguments or the function is not defined here.
 pub fn fixed_type(function: &ScalarUDF) -> Option<&SqlType> {
     function.inner().downcast_ref::<Function>()?.fixed.as_ref()
 }
@@ -321,7 +321,7 @@ impl ScalarUDFImpl for Function {
             return Ok(ColumnarValue::Array(arrow::array::new_empty_array(args.return_field.data_type())));
         }
         let result = result.map_err(to_datafusion)?;
-        // Items of lists carry their SQL type as metadata, which builders do not know.
+        // List items carry their SQL type as metadata, which Arrow's builders do not set.
         let promised = args.return_field.data_type();
         let mut result = with_canonical_nans(relabelled(result, promised)?);
         if self.strict {
@@ -334,7 +334,7 @@ impl ScalarUDFImpl for Function {
     }
 }
 
-/// NULL in every row where an argument is.
+/// Sets the result to NULL in each row where any argument is NULL.
 fn null_where_any_is(result: ArrayRef, arguments: &[ArrayRef]) -> DfResult<ArrayRef> {
     let mut nulls = None;
     for argument in arguments.iter().filter(|argument| argument.len() == result.len()) {
@@ -346,7 +346,7 @@ fn null_where_any_is(result: ArrayRef, arguments: &[ArrayRef]) -> DfResult<Array
     }
 }
 
-/// The array with the type that was promised: the same but for metadata of list items, or cast.
+/// Converts an array to the declared type, by replacing the metadata of list items or else by a cast.
 pub fn relabelled(array: ArrayRef, promised: &DataType) -> DfResult<ArrayRef> {
     if array.data_type() == promised {
         return Ok(array);
@@ -382,17 +382,17 @@ pub struct Args<'a> {
 }
 
 impl Args<'_> {
-    /// How many arguments.
+    /// The number of arguments.
     pub fn count(&self) -> usize {
         self.arrays.len()
     }
 
-    /// How many rows to return.
+    /// The number of rows to return.
     pub fn rows(&self) -> usize {
         self.rows
     }
 
-    /// An argument as it came.
+    /// An argument without any conversion.
     pub fn array(&self, index: usize) -> &ArrayRef {
         &self.arrays[index]
     }
@@ -402,7 +402,7 @@ impl Args<'_> {
         self.arrays[index].as_struct_opt().ok_or_else(|| Error::internal("an argument is not a row"))
     }
 
-    /// Whether an argument is one row that stands for all, where the function keeps constants.
+    /// Whether an argument is a single row that stands for all rows. This occurs only if the function keeps constants.
     pub fn is_constant(&self, index: usize) -> bool {
         self.arrays[index].len() != self.rows
     }
@@ -443,7 +443,7 @@ impl Args<'_> {
     }
 }
 
-/// Functions that need nothing of the session, by name: made once.
+/// The functions that do not depend on the session, by name. The table is built once.
 pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
     static FIXED: OnceLock<HashMap<String, Arc<ScalarUDF>>> = OnceLock::new();
     FIXED.get_or_init(|| {
@@ -495,7 +495,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
     })
 }
 
-/// A function of vectors or bit strings, also where text has one of the same name.
+/// Looks up a function of vectors or bit strings, even if a text function has the same name.
 pub fn extension_function(name: &str) -> Option<Arc<ScalarUDF>> {
     static EXTENSION: OnceLock<HashMap<String, Arc<ScalarUDF>>> = OnceLock::new();
     let all = EXTENSION.get_or_init(|| {
@@ -511,7 +511,7 @@ pub fn extension_function(name: &str) -> Option<Arc<ScalarUDF>> {
     all.get(name).cloned()
 }
 
-/// One of the functions that stand for another one's exact form.
+/// Looks up a session-independent function by name, such as one that replaces a DataFusion function to match PostgreSQL exactly.
 pub fn exact(name: &str) -> Option<Arc<ScalarUDF>> {
     fixed().get(name).cloned()
 }
@@ -521,14 +521,14 @@ pub fn by_name(functions: impl Iterator<Item = Function>) -> HashMap<String, Arc
     functions.map(|function| (function.name.clone(), function.udf())).collect()
 }
 
-/// What functions read of the session that calls them.
+/// The state of the calling session that functions can read.
 #[derive(Clone, Debug)]
 pub struct SessionContext {
-    /// Text forms, and the time zone.
+    /// The session's text formats and time zone.
     pub style: Arc<CastStyle>,
-    /// When its statements began.
+    /// The clock that reports when the session's statements began.
     pub session: Arc<dyn Clock>,
-    /// When its server started, in microseconds since 1970.
+    /// The start time of the server, in microseconds since 1970.
     pub started_us: i64,
 }
 

@@ -1,4 +1,4 @@
-//! Arithmetic that fails where PostgreSQL's fails: integers past their range, division by zero; and days as integers.
+//! Date arithmetic, and arithmetic with PostgreSQL's errors for overflow and division by zero.
 
 pub(crate) mod degrees;
 pub(crate) mod exact;
@@ -58,7 +58,7 @@ pub fn int_math(operator: &'static str, ty: &SqlType) -> Function {
     .made_by(recipe)
 }
 
-/// 22003 where finite operands give infinity, or a product or quotient of nonzero operands is zero.
+/// Fails with 22003 if finite operands give infinity, or if a product or quotient of nonzero operands is zero.
 fn check_range(result: &ArrayRef, left: &ArrayRef, right: &ArrayRef, operator: &str) -> Result<()> {
     let floats = |array: &ArrayRef| -> Result<Float64Array> {
         Ok(arrow::compute::cast(array, &DataType::Float64)?.as_primitive().clone())
@@ -88,7 +88,7 @@ fn division_by_zero() -> Error {
     Error::new(SqlState::DIVISION_BY_ZERO, "division by zero")
 }
 
-/// Floats divide by zero without complaint in Arrow. NULL / 0 is NULL, and NaN / 0 is NaN.
+/// Checks for division by zero, which Arrow allows for floats. NULL / 0 is NULL, and NaN / 0 is NaN.
 fn check_zero(left: &ArrayRef, right: &ArrayRef) -> Result<()> {
     let right = arrow::compute::cast(right, &DataType::Float64)?;
     let right: &Float64Array = right.as_primitive();
@@ -140,7 +140,7 @@ pub fn date_math(operator: &'static str, left: &SqlType, right: &SqlType) -> Opt
         }
         (SqlType::Timestamp(_), "-", SqlType::Timestamp(_))
         | (SqlType::Timestamptz(_), "-", SqlType::Timestamptz(_)) => {
-            // PostgreSQL's names for these types: calls are resolved by them.
+            // Calls are resolved by name, so these are PostgreSQL's function names for these types.
             let name = if *left == SqlType::Timestamp(None) { "timestamp_mi" } else { "timestamptz_mi" };
             Function::new(name, Volatility::Immutable, SqlType::Interval(None), timestamp_difference)
         }
@@ -158,10 +158,10 @@ fn days(args: &Args<'_>, index: usize) -> Result<ArrayRef> {
     Ok(Arc::new(days.as_primitive::<Date32Type>().reinterpret_cast::<Int32Type>()))
 }
 
-/// Whole days and the rest, as PostgreSQL's timestamp_mi gives it.
+/// Subtracts timestamps, giving whole days and a remaining time, as PostgreSQL's `timestamp_mi` does.
 fn timestamp_difference(args: &Args<'_>) -> Result<ArrayRef> {
     const DAY_US: i64 = 86_400_000_000;
-    // What DataFusion's functions give may count nanoseconds and carry a zone or none.
+    // Results of DataFusion's functions may be in nanoseconds, with or without a time zone.
     let micros = DataType::Timestamp(TimeUnit::Microsecond, None);
     let left = arrow::compute::cast(args.array(0), &micros)?;
     let right = arrow::compute::cast(args.array(1), &micros)?;
@@ -188,7 +188,7 @@ fn timestamp_difference(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// A shift of a smallint, by as many bits as the processor looks at.
+/// Shifts a smallint. As in a CPU's shift instruction, only the low bits of the count are used.
 fn shift(name: &str, of: fn(i32, u32) -> i32) -> Function {
     Function::new(name, Volatility::Immutable, SqlType::Int2, move |args| {
         let (values, counts) = (args.int8(0)?, args.int8(1)?);
@@ -237,7 +237,7 @@ pub(super) fn functions() -> Vec<Function> {
     list
 }
 
-/// abs of an integer or a float; 22003 for the least integer.
+/// `abs` of an integer or a float. Fails with 22003 for the smallest integer.
 fn absolute() -> Function {
     let returns = |types: &[SqlType]| Ok(types.first().cloned().unwrap_or(SqlType::Float8));
     Function::typed("abs", Volatility::Immutable, returns, |args| {

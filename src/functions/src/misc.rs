@@ -1,4 +1,4 @@
-//! Smaller functions: counts of NULLs, signs, buckets, arrays filled and trimmed, bytes as text.
+//! Miscellaneous functions: NULL counts, signs, buckets, filling and trimming arrays, and text encodings of bytes.
 
 use super::{Args, Function};
 use arrow::array::*;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(super) fn functions() -> Vec<Function> {
     let nulls = |name: &str, counted: bool| {
         Function::new(name, Volatility::Immutable, SqlType::Int4, move |args| {
-            // An untyped NULL is an array that says of none of its rows that it is null.
+            // The array of an untyped NULL does not report its rows as null.
             let is_null = |at: usize, row: usize| {
                 args.array(at).data_type() == &arrow::datatypes::DataType::Null || args.array(at).is_null(row)
             };
@@ -167,7 +167,7 @@ fn array_fill() -> Function {
     )
 }
 
-/// PostgreSQL's own bound (MaxArraySize), below which items fit into memory.
+/// PostgreSQL's limit on the number of items in an array (`MaxArraySize`).
 const MAX_ITEMS: i32 = 134_217_727;
 
 fn item_count(length: i32) -> Result<usize> {
@@ -243,7 +243,7 @@ fn encode(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// Zeros and bytes past ASCII in octal, the backslash doubled.
+/// The `escape` encoding: zero and non-ASCII bytes are written in octal, and a backslash is doubled.
 fn escaped(bytes: &[u8]) -> String {
     let one = |byte: &u8| match byte {
         0 | 128.. => format!("\\{byte:03o}"),
@@ -253,7 +253,7 @@ fn escaped(bytes: &[u8]) -> String {
     bytes.iter().map(one).collect()
 }
 
-/// In lines of 76 characters, as MIME has it.
+/// Encodes bytes as Base64 in lines of 76 characters, as MIME specifies.
 fn base64(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() * 4 / 3 + 4);
     for (index, chunk) in bytes.chunks(3).enumerate() {

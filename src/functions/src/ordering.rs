@@ -1,5 +1,5 @@
-//! Keys by which values compare whose stored form does not sort or equal as they do: intervals, jsonb, tsquery, arrays,
-//! and numerics in the variable-length form.
+//! Comparison keys for types whose stored form does not have the order or equality of their values: intervals, jsonb, tsquery,
+//! arrays, and numerics in the variable-length form.
 
 pub(crate) mod collation;
 pub(crate) mod locale;
@@ -72,7 +72,7 @@ fn has_two_zeros(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Vector(_) | SqlType::Halfvec(_))
 }
 
-/// What a value of the type compares by; `None` if by itself.
+/// Returns the comparison key of a value, or `None` if values of the type compare directly.
 pub fn key(ty: &SqlType, value: Expr) -> Option<Expr> {
     Some(Expr::ScalarFunction(ScalarFunction::new_udf(key_function(ty)?.udf(), vec![value])))
 }
@@ -169,8 +169,8 @@ pub(crate) fn trimmed_jsonb() -> Function {
     Function::new("trimmed_jsonb", Volatility::Immutable, SqlType::Text, body).made_by(Recipe::TrimmedJsonb)
 }
 
-/// An array of the same Arrow type in which numerics, also those inside jsonb, arrays and rows, have lost their scales, and
-/// citext its case. It serves only to find equal values.
+/// Normalises values for equality tests only, keeping their Arrow type. Numerics lose their scales, also inside jsonb, arrays and
+/// rows, and citext loses its case.
 pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     Ok(match ty {
         ty if ty.is_variable_numeric() => numeric_keys(values)?,
@@ -221,7 +221,7 @@ pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     })
 }
 
-/// A key that the frame of a window may end at, which wants text or a number: bytes as their digits.
+/// Converts a binary sort key to a text of digits, because the bounds of a window frame need text or a number.
 pub fn frame_key(expr: Expr) -> Expr {
     match &expr {
         Expr::ScalarFunction(function)
@@ -246,7 +246,7 @@ pub(crate) fn key_digits() -> Function {
     .made_by(Recipe::KeyDigits)
 }
 
-/// In nanoseconds, with months of 30 days of 24 hours.
+/// The length of an interval in nanoseconds, counting a month as 30 days and a day as 24 hours.
 pub(super) fn length(value: IntervalMonthDayNano) -> i128 {
     const DAY: i128 = 86_400_000_000_000;
     (i128::from(value.months) * 30 + i128::from(value.days)) * DAY + i128::from(value.nanoseconds)
@@ -286,7 +286,7 @@ fn array_key() -> Function {
     })
 }
 
-/// Of each array its items in turn, NULL after all others, then what says that it ends, and its dimensions.
+/// The sort key of each array: its items in order with NULLs last, then a terminator, then its dimensions.
 fn array_keys(arrays: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     if let SqlType::MultiArray(item) = ty {
         return multi_array_keys(&MultiArrays::of(arrays, ty)?, item);
@@ -353,7 +353,7 @@ fn multi_array_keys(arrays: &MultiArrays, item: &SqlType) -> Result<ArrayRef> {
     Ok(Arc::new(of_items.as_binary::<i32>().iter().enumerate().map(key).collect::<BinaryArray>()))
 }
 
-/// Of each row its fields in turn, NULL after all others and equal to itself.
+/// The sort key of each row: its fields in order. NULL sorts last and equals itself.
 fn row_keys(rows: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     let (SqlType::Record(record), Some(all)) = (ty, rows.as_struct_opt()) else {
         return Ok(arrow::array::new_null_array(&SqlType::Bytea.arrow_type(), rows.len()));
@@ -379,13 +379,13 @@ fn row_keys(rows: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// Where the items of neighbouring lists are.
+/// The range of the items that belong to a range of lists.
 fn items(lists: &ListArray, range: std::ops::Range<usize>) -> std::ops::Range<usize> {
     let at = |row: usize| usize::try_from(lists.value_offsets()[row]).unwrap_or(0);
     at(range.start)..at(range.end)
 }
 
-/// Values whose stored forms compare as they do.
+/// Converts values to a representation that compares as the values do.
 pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     let wider = |to: SqlType| cast_array(&values, ty, &to, CastContext::Explicit, &CastStyle::utc());
     Ok(match ty {
@@ -416,7 +416,7 @@ pub fn equality_keys(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     }
 }
 
-/// A float whose zero has no sign.
+/// Wraps a float expression so that negative zero becomes zero.
 pub fn one_zero(value: Expr) -> ScalarFunction {
     ScalarFunction::new_udf(one_zero_function(), vec![value])
 }
@@ -438,7 +438,7 @@ pub(crate) fn unsigned_zero() -> Function {
     Function::typed("one_zero", Volatility::Immutable, returns, body).made_by(Recipe::OneZero)
 }
 
-/// Floats whose zeros and NaNs have no sign; anything else as it is. Earlier releases stored NaNs of both signs.
+/// Clears the sign of zeros and NaNs in floats, and leaves other types unchanged. Earlier releases stored NaNs of both signs.
 pub fn unsigned_zeros(values: &ArrayRef) -> ArrayRef {
     if let Some(reals) = values.as_primitive_opt::<Float32Type>() {
         return Arc::new(reals.unary::<_, Float32Type>(|value| canonical_float4(value + 0.0)));
@@ -449,12 +449,12 @@ pub fn unsigned_zeros(values: &ArrayRef) -> ArrayRef {
     }
 }
 
-/// There is one zero and one NaN.
+/// Maps both zeros to one zero, and all NaNs to one NaN.
 fn one_form(value: f64) -> f64 {
     canonical_float8(value + 0.0)
 }
 
-/// By what values compare here.
+/// The keys by which these values are compared.
 fn keys_of(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     match ty {
         SqlType::Interval(_) => lengths(values),

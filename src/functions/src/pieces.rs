@@ -1,5 +1,5 @@
-//! Functions have a batch's rows in pieces where that saves memory or time: constants beside columns are repeated once a row, so a list of many
-//! values would take as much memory as there are rows; and a slow function sees between two pieces whether its statement is to stop.
+//! Calls a function on a batch in smaller pieces. This bounds memory, because constants are repeated for each row and a large one
+//! would be multiplied by the row count. It also lets a slow function check for cancellation between pieces.
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::concat;
@@ -13,18 +13,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// What arguments may take at once, constants once a row.
+/// The target size of one piece's arguments, counting constants once per row.
 const BYTES_AT_ONCE: usize = 8 << 20;
-/// Results that are counted.
+/// Results of at least this size count against the memory limit.
 pub(super) const COUNTED_BYTES_MIN: usize = 1 << 20;
-/// Lists that nobody counts, of a batch of rows together.
+/// The limit on the total size of a batch's list results when no memory budget accounts for them.
 const LIST_BYTES_MAX: usize = 400_000_000;
-/// Fewer rows are not worth being timed, or cut into pieces for it.
+/// Fewer rows than this are not worth timing, or splitting to bound their time.
 const TIMED_ROWS_MIN: usize = 256;
-/// How long a function may compute before it asks whether it is to stop.
+/// How long a function may run between checks for cancellation.
 const TURN: Duration = Duration::from_millis(20);
 
-/// For how many rows constants are repeated at once, and long values looked at.
+/// The number of rows per piece that keeps repeated constants and long values within the target size.
 pub(super) fn rows_at_once(args: &[ColumnarValue], rows: usize) -> usize {
     if rows <= 1 {
         return 1;
@@ -42,7 +42,7 @@ pub(super) fn rows_at_once(args: &[ColumnarValue], rows: usize) -> usize {
     (BYTES_AT_ONCE / bytes.max(1)).max(1)
 }
 
-/// Of values that may be long.
+/// The total bytes of an array of texts, byte strings or lists. Other types count as 0.
 fn value_bytes(array: &ArrayRef) -> usize {
     let length = |offsets: &[i32]| {
         offsets.last().zip(offsets.first()).map_or(0, |(end, start)| (end - start) as usize)
@@ -55,12 +55,12 @@ fn value_bytes(array: &ArrayRef) -> usize {
     }
 }
 
-/// How long a function takes for a row, as far as seen, in nanoseconds; 0: it has not been seen.
+/// The measured time that a function takes per row, in nanoseconds, or 0 before the first measurement.
 #[derive(Debug, Default)]
 pub(super) struct Pace(AtomicU64);
 
 impl Pace {
-    /// For how many rows it is asked at once.
+    /// The number of rows to pass in the next call.
     pub(super) fn rows_at_once(&self) -> usize {
         match self.0.load(Ordering::Relaxed) {
             0 => TIMED_ROWS_MIN,
@@ -68,7 +68,7 @@ impl Pace {
         }
     }
 
-    /// Does work for so many rows and remembers how long it took.
+    /// Runs `work`, which processes `rows` rows, and records its time per row.
     pub(super) fn timed<T>(&self, rows: usize, work: impl FnOnce() -> T) -> T {
         let nanos = self.0.load(Ordering::Relaxed);
         let is_slow = nanos > TURN.as_nanos() as u64 / TIMED_ROWS_MIN as u64;
@@ -78,14 +78,14 @@ impl Pace {
         let began = Instant::now();
         let done = work();
         let taken = began.elapsed().as_nanos() as u64 / rows.max(1) as u64;
-        // Slow rows count at once, quick ones by and by.
+        // The estimate rises immediately, but falls by at most half per measurement.
         self.0.store(taken.max(nanos / 2).max(1), Ordering::Relaxed);
         done
     }
 }
 
-/// What a function gives for all rows, asked for some of them at a time: `at_once` says for how many next. What it has given is counted until
-/// it is put together, if it is much.
+/// Evaluates a function for all rows, piece by piece. `at_once` returns the size of the next piece. Large results count against
+/// the memory limit until they are concatenated.
 pub(super) fn in_pieces(
     function: &dyn ScalarUDFImpl,
     args: &ScalarFunctionArgs,
@@ -112,7 +112,7 @@ pub(super) fn in_pieces(
         let result = function.invoke_with_args(piece)?.into_array(rows)?;
         let bytes = value_bytes(&result);
         total += bytes;
-        // The offsets of a batch of values are of 32 bits.
+        // A batch of values has 32-bit offsets.
         if total > i32::MAX as usize {
             let detail = format!("{} needs more than {total} bytes for a batch of rows.", function.name());
             return Err(to_datafusion(
@@ -124,7 +124,7 @@ pub(super) fn in_pieces(
             return Err(to_datafusion(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)));
         }
         if let Some(held) = held.as_mut().filter(|_| bytes >= COUNTED_BYTES_MIN) {
-            // Once more when it is put together.
+            // Reserve twice the size, because concatenation copies the results.
             held.try_grow(function.name(), 2 * bytes).map_err(to_datafusion)?;
         }
         results.push(result);

@@ -15,7 +15,7 @@ use quiver_types::catalog::is_strict as is_strict_in_catalog;
 pub struct Properties {
     /// For which arguments a call raises an error.
     pub fails: Fails,
-    /// What the result depends on.
+    /// The inputs that the result depends on.
     pub reads: Reads,
     /// How a call affects other calls.
     pub effect: Effect,
@@ -38,11 +38,11 @@ pub enum Fails {
     OnInvalidOption,
     /// If a unit or a time zone is invalid. These are all its arguments but the second.
     OnInvalidUnit,
-    /// On ordinary values, too.
+    /// It can fail on ordinary values too.
     Often,
 }
 
-/// What the result of a function depends on.
+/// The inputs that the result of a function depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
     /// Its arguments alone.
@@ -64,7 +64,7 @@ pub enum Reads {
 /// How a call of a function affects other calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Not at all.
+    /// It does not affect them.
     None,
     /// It changes something, so the number and the order of calls matter.
     Changes,
@@ -289,7 +289,7 @@ impl Properties {
             // With two arguments, ts_rewrite() waits for a query, as ts_stat() does.
             "ts_rewrite" | "ts_stat_list" => Properties { waits: true, ..DEFAULT },
 
-            // It fails by its query, not by a row.
+            // Its errors depend on its query, not on a row.
             "bm25_score" => Properties { fails: Fails::OutOfRange, reads: Reads::Snapshot, ..DEFAULT },
 
             // The name of each call of a user-defined function in a plan begins with the word `user_function`.

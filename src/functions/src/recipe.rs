@@ -1,4 +1,5 @@
-//! How a function was made. Most functions here are closures; a recipe names the constructor and its arguments, for [`crate::PortableFunction`].
+//! Describes how a function was built. Most functions here are closures, so a recipe names the constructor and its arguments for
+//! [`crate::PortableFunction`].
 
 use quiver_base::{IntervalFields, IntervalModifier, SqlType};
 use quiver_types::calendar::Zone;
@@ -15,11 +16,11 @@ pub(crate) enum Recipe {
     Fixed,
     Extension,
     Engine,
-    /// DataFusion's own, which its simplifier puts in the place of the engine's.
+    /// A built-in function of DataFusion, which its simplifier substitutes for the one that the engine registers.
     DataFusion,
-    /// A [`crate::session_function`], with the start of the server.
+    /// A [`crate::session_function`], with the start time of the server.
     Session(Style, i64),
-    /// From, to, and whether it is explicit.
+    /// The source type, the target type, whether the cast is explicit, and the session's text formats.
     Cast(Type, Type, bool, Style),
     FirstInstant(Type, Style),
     Label(Type),
@@ -33,7 +34,7 @@ pub(crate) enum Recipe {
     Extract(String, ZoneName),
     Regex(Symbol),
     Json(String),
-    /// An operator, and whether it is with ANY, not ALL.
+    /// The operator, and true for ANY or false for ALL.
     CompareArray(Symbol, bool),
     Extreme(bool, Type),
     Key(Type),

@@ -1,4 +1,4 @@
-//! Rows as values: made of columns, taken apart, tested for NULL.
+//! Row values: constructing them, extracting their fields, and testing them for NULL.
 
 use super::relabelled;
 use super::{Args, Function};
@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 use quiver_base::{RecordType, SqlType};
 use std::sync::Arc;
 
-/// The function that makes rows of a type from the values of its fields. `absent`: a row is NULL where all its values are.
+/// The function that builds rows of a type from field values. With `absent`, a row whose fields are all NULL is itself NULL.
 pub fn make_row(ty: RecordType, absent: bool) -> Arc<ScalarUDF> {
     let signature =
         Signature::one_of(vec![TypeSignature::VariadicAny, TypeSignature::Nullary], Volatility::Immutable);
@@ -40,7 +40,7 @@ struct MakeRow {
     signature: Signature,
 }
 
-/// The values that a call makes a row of, with the names of its fields; `None` of other expressions.
+/// The row type and field expressions of a row constructor, or `None` for any other expression.
 pub fn row_values(expr: &Expr) -> Option<(&RecordType, &[Expr])> {
     let Expr::ScalarFunction(call) = expr else { return None };
     match &call.func.inner().downcast_ref::<MakeRow>()?.ty {

@@ -1,6 +1,6 @@
-//! Regular expressions as PostgreSQL has them: its syntax, its escapes and constraints, and its choice of what a match takes. A linear
-//! engine looks first; what it cannot tell, looking around, referring back and the longest of several ways, is worked out part by
-//! part (`dissect`) from where it found something.
+//! Regular expressions with PostgreSQL's syntax, escapes, constraints and rules for choosing a match. A linear-time engine
+//! searches first. Where it cannot decide (lookaround, back references, the longest of several alternatives), `dissect` resolves
+//! the match part by part, starting at the engine's candidate.
 
 mod dissect;
 mod program;
@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use syntax::{Node, Options, TOO_BIG, invalid};
 use translate::Scope;
 
-/// Where a match and its groups are, in bytes; the first is the whole.
+/// The byte ranges of a match and its groups. The first is the whole match.
 pub(crate) type Spans = Vec<Option<(usize, usize)>>;
 
 /// A compiled regular expression.
@@ -29,28 +29,28 @@ pub(crate) struct Regex {
     tree: Node,
     groups: usize,
     quick: meta::Regex,
-    /// Where `quick` is right about whether there is a match.
+    /// The texts for which `quick` decides correctly whether there is a match.
     scope: Scope,
-    /// Finds something wherever there is a match in texts that `quick` is not made for.
+    /// A prefilter for texts outside the scope of `quick`. It may report false matches, but misses none.
     wide: OnceLock<meta::Regex>,
-    /// Whether `quick` also divides a text as PostgreSQL does.
+    /// Whether `quick` also finds the same match and group boundaries as PostgreSQL.
     divides: bool,
     slow: OnceLock<Result<Dissector>>,
 }
 
-/// How many expressions are kept compiled.
+/// The number of compiled expressions that are cached.
 const KEPT_MAX: usize = 32;
 
 type Kept = Vec<((String, String), Arc<Regex>)>;
 
-/// An expression with the letters of its options, compiled or from the last few that were; 2201B, 22023.
+/// Compiles a pattern with its flags, or takes it from the cache. Fails with 2201B for a bad pattern, or 22023 for a bad flag.
 pub(crate) fn compiled(pattern: &str, flags: &str) -> Result<Arc<Regex>> {
     static KEPT: Mutex<Kept> = Mutex::new(Vec::new());
     let is_same = |(key, _): &((String, String), Arc<Regex>)| key.0 == pattern && key.1 == flags;
     {
         let mut kept = KEPT.lock();
         if let Some(at) = kept.iter().position(is_same) {
-            // The last one used is the last to go.
+            // Move the entry to the end, so that the least recently used one is evicted first.
             let found = kept.remove(at);
             let regex = found.1.clone();
             kept.push(found);
@@ -81,17 +81,17 @@ impl Regex {
         Ok(Regex { tree, groups, quick, scope, wide: OnceLock::new(), divides, slow: OnceLock::new() })
     }
 
-    /// How many groups capture.
+    /// The number of capturing groups.
     pub(crate) fn groups(&self) -> usize {
         self.groups
     }
 
-    /// The text that it matches at the beginning of another, and whether it matches nothing more: `^abc`, `^(abc)$`.
+    /// For an anchored literal such as `^abc` or `^(abc)$`, returns the literal and whether it must be the whole text.
     pub(crate) fn plain_text(&self) -> Option<(String, bool)> {
         translate::plain_text(&self.tree)
     }
 
-    /// The engine for a text, and whether it is right about there being a match.
+    /// Returns the engine for a text, and whether its answer on the existence of a match is exact.
     fn engine_for(&self, text: &str) -> Result<(&meta::Regex, bool)> {
         match self.scope {
             Scope::All => Ok((&self.quick, true)),
@@ -111,7 +111,7 @@ impl Regex {
         self.slow.get_or_init(|| Dissector::new(&self.tree, self.groups)).as_ref().map_err(Error::clone)
     }
 
-    /// Whether it matches anywhere; 54001 if that takes too long to find out.
+    /// Whether the expression matches anywhere in the text. Fails with 54001 if the search takes too many steps.
     pub(crate) fn is_match(&self, text: &str) -> Result<bool> {
         let (engine, is_right) = self.engine_for(text)?;
         let may_match = engine.is_match(text);
@@ -126,8 +126,8 @@ impl Regex {
         Ok(found)
     }
 
-    /// Calls `each` with every match from a place on, as long as it wants more. A match of nothing is followed by a search one
-    /// character on.
+    /// Calls `each` for every match from a position on, until it returns false. After an empty match, the search resumes one
+    /// character later.
     pub(crate) fn matches(
         &self,
         text: &str,
@@ -153,7 +153,7 @@ impl Regex {
         let dissector = self.dissector()?;
         let subject = dissector.subject(&characters);
         every(text, from, &mut each, |from| {
-            // There is no match before the place where the engine finds the first thing.
+            // No match can start before the linear engine's first candidate.
             let Some(first) = engine.find(Input::new(text).span(from..text.len())) else { return Ok(None) };
             let start = places.partition_point(|place| *place < first.start());
             let spans = dissector.find(&subject, start)?;

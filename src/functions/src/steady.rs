@@ -1,5 +1,5 @@
-//! The engine's functions of text and bytes, in pieces (`pieces.rs`): so that they end with their statement, and count what they make against
-//! the memory limit before it is put together.
+//! Wraps DataFusion's text and byte functions to run in pieces (`pieces.rs`), so that they can be cancelled and their results
+//! count against the memory limit before they are concatenated.
 
 use super::pieces::{Pace, in_pieces, rows_at_once};
 use arrow::datatypes::{DataType, FieldRef};
@@ -16,7 +16,7 @@ use quiver_types::to_datafusion;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// What stands in the place of the engine's own. `sized`: functions that do so already, which come in pieces, too.
+/// Returns the replacements for DataFusion's functions. `sized` holds those that already reserve memory, which run in pieces too.
 pub fn steady(memory: &Arc<MemoryBudget>, sized: Vec<Arc<ScalarUDF>>) -> Vec<Arc<ScalarUDF>> {
     use datafusion::functions::{crypto, encoding, string, unicode};
     let is_sized = |function: &Arc<ScalarUDF>| sized.iter().any(|sized| sized.name() == function.name());

@@ -1,4 +1,4 @@
-//! pgvector's cast functions and the parts of its aggregates, as functions; and keys that sort as vectors and bit strings do.
+//! pgvector's cast functions and aggregate support functions, and sort keys for vectors and bit strings.
 
 pub(crate) mod maxsim;
 
@@ -29,10 +29,10 @@ fn cast_function(name: &str, to: SqlType) -> Function {
         let values = arrow::compute::nullif(args.array(0), &nulls)?;
         let modifiers: Option<Int64Array> = (args.count() > 1).then(|| args.int8(1)).transpose()?;
         let modifier = |row: usize| modifiers.as_ref().filter(|it| it.is_valid(row)).map(|it| it.value(row));
-        // An array of reals has no dimensions to check. What a vector has is looked at before its elements are.
+        // An array of reals has no dimensions to check. A vector's dimensions are checked before its elements.
         let checked = !matches!(to, SqlType::Array(_));
         let is_whole = |row: usize| match values.as_list_opt::<i32>() {
-            // The cast itself says what is wrong with none, or with a NULL among them.
+            // The cast itself reports an empty array or a NULL element.
             Some(list) => list.value_length(row) > 0 && list.value(row).null_count() == 0,
             None => true,
         };
@@ -52,7 +52,7 @@ fn dimensions(array: &ArrayRef, row: usize) -> Result<usize> {
     Ok(SparseRef::read(sparse_values(array)?.value(row))?.dim() as usize)
 }
 
-/// A running sum of `avg`: how many, then one sum an element.
+/// Reads the transition state of `avg`: the count, followed by one sum per element.
 fn state(list: &ListArray, row: usize, name: &str) -> Result<Vec<f64>> {
     let values = list.value(row);
     let values: &Float64Array = values.as_primitive::<Float64Type>();
@@ -187,7 +187,7 @@ pub(crate) fn order_keys(array: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// A float's bits so that they sort as numbers; the two zeros are one.
+/// Encodes a float as bytes that sort numerically. Both zeros have the same encoding.
 fn sortable(value: f32) -> [u8; 4] {
     let bits = (value + 0.0).to_bits();
     (if bits >> 31 == 1 { !bits } else { bits | 1 << 31 }).to_be_bytes()
@@ -202,8 +202,8 @@ fn put_dense(vector: &[f32], key: &mut Vec<u8>) {
     key.push(0);
 }
 
-/// What is below zero at an early place is less than at a late one, what is above zero more; the end is a zero that goes on
-/// until the dimension.
+/// Appends the sort key of a sparse vector. A negative element sorts lower the earlier its index is, and a positive element
+/// higher. The end of the vector sorts like zeros up to its dimension.
 fn put_sparse(value: &SparseRef<'_>, key: &mut Vec<u8>) {
     for (index, element) in value.iter() {
         if element < 0.0 {
@@ -221,7 +221,8 @@ fn put_sparse(value: &SparseRef<'_>, key: &mut Vec<u8>) {
     key.push(0);
 }
 
-/// Bytes with a mark after zeros, so that the end is less than whatever goes on; then the length.
+/// Appends the sort key of a bit string: its bytes, a terminator and its length. Zero bytes are escaped, so that the terminator
+/// sorts before any continuation.
 fn put_bits(bits: &BitsRef<'_>, key: &mut Vec<u8>) {
     for byte in bits.bytes() {
         key.push(*byte);

@@ -1,4 +1,4 @@
-//! pg_advisory_lock and its kin: the arguments become a key, the session's locks do the rest.
+//! `pg_advisory_lock` and related functions. They turn their arguments into a key and pass it to the session's locks.
 
 use super::session::{Cancel, FunctionContext, constant};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, ListBuilder, StringArray};
@@ -25,7 +25,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     list
 }
 
-/// One key a row; `None` where an argument is NULL: the function is not called then.
+/// Returns the lock key of each row, or `None` where an argument is NULL. The function is not called for such a row.
 fn keys(context: &FunctionContext, args: &Args<'_>, name: &str) -> Result<Vec<Option<AdvisoryKey>>> {
     context.cluster().leadership().require_leader()?;
     let database = context.database.id;
@@ -61,7 +61,7 @@ fn keys(context: &FunctionContext, args: &Args<'_>, name: &str) -> Result<Vec<Op
     }
 }
 
-/// Waits, but not past a cancel.
+/// Blocks until a future completes or the statement is cancelled.
 pub(super) fn wait_for<T>(cancel: &Cancel, wait: impl Future<Output = Result<T>>) -> Result<T> {
     let handle = tokio::runtime::Handle::try_current()
         .map_err(|_| Error::internal("a lock outside of the server's threads"))?;
@@ -93,7 +93,7 @@ fn lock(context: &Arc<FunctionContext>, name: &str, mode: AdvisoryMode) -> Funct
     })
 }
 
-/// Calls something for every key, with the session's locks.
+/// Calls a closure with the session's locks for each key.
 fn each(
     context: &FunctionContext,
     args: &Args<'_>,

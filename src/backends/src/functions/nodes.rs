@@ -1,4 +1,4 @@
-//! Functions about the nodes of the cluster: quiver.remove_node, quiver.transfer_leadership and quiver.drain_node. Superusers only.
+//! Functions that manage nodes: `quiver.remove_node`, `quiver.transfer_leadership` and `quiver.drain_node`. Superusers only.
 
 use super::FunctionContext;
 use super::sequence::wait;
@@ -32,7 +32,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     ]
 }
 
-/// The result of a call with the number of a node, and with so many arguments at most; 42883.
+/// Resolves the result type of a function that takes a node id and at most `most` arguments. Other counts fail with 42883.
 fn of_node(name: &'static str, most: usize) -> impl Fn(&[SqlType]) -> Result<SqlType> {
     move |types| {
         if (1..=most).contains(&types.len()) {
@@ -44,7 +44,7 @@ fn of_node(name: &'static str, most: usize) -> impl Fn(&[SqlType]) -> Result<Sql
     }
 }
 
-/// Calls something for each node that is named by its number; the second argument is true if it is left out.
+/// Calls a closure for the node id in each row. The second SQL argument defaults to true.
 fn each(
     context: &FunctionContext,
     args: &Args<'_>,

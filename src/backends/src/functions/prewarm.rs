@@ -8,7 +8,7 @@ use quiver_catalog::{Privileges, Securable};
 use quiver_functions::{Args, Function};
 use std::sync::Arc;
 
-/// The result is in PostgreSQL's pages.
+/// The result is a number of pages of PostgreSQL's size.
 const PAGE_BYTES: u64 = 8_192;
 
 /// The analyser passes all five arguments.

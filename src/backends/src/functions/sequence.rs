@@ -10,7 +10,7 @@ use quiver_functions::{Args, Function};
 use std::sync::Arc;
 
 impl FunctionContext {
-    /// A sequence named by text, as regclass reads it, or by oid.
+    /// Looks up a sequence by its oid, or by a name in the syntax of `regclass`.
     pub fn sequence(&self, text: &str) -> Result<Arc<Sequence>> {
         if let Ok(oid) = text.parse::<u32>() {
             return self.sequence_by_id(TableId(oid));
@@ -82,7 +82,7 @@ fn no_relation(name: &str) -> Error {
     Error::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
 }
 
-/// A possibly quoted and qualified name.
+/// Splits a name, which may be quoted and qualified, into its parts.
 fn split(text: &str) -> Vec<String> {
     let mut parts = Vec::new();
     let mut part = String::new();

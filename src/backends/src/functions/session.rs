@@ -1,4 +1,4 @@
-//! Functions about the session and the server: version(), current_setting(), pg_backend_pid() and their kin.
+//! Functions that report on the session and the server, such as `version()`, `current_setting()` and `pg_backend_pid()`.
 
 use super::sequence::wait;
 use crate::{SessionInfo, set_role};
@@ -17,29 +17,29 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// What functions may read of the session they run in.
+/// The session state that functions can read.
 #[derive(Debug)]
 pub struct FunctionContext {
     /// The replica. A query or data node has none.
     pub cluster: Option<Arc<Cluster>>,
-    /// Who is asking.
+    /// The calling session.
     pub session: Arc<SessionInfo>,
-    /// Their settings.
+    /// The session's settings.
     pub settings: Settings,
-    /// Their database, with the transaction's own DDL.
+    /// The session's database, including the DDL of the current transaction.
     pub database: Arc<Database>,
-    /// Schemas of unqualified names.
+    /// The schemas in which unqualified names are looked up.
     pub search_path: Vec<String>,
-    /// Text forms.
+    /// The session's text formats for values.
     pub style: Arc<CastStyle>,
 }
 
-/// Whether the statement that calls a function is to stop. Asked for when the function runs: a prepared statement is bound in
-/// another statement than it runs in.
+/// The cancellation flag of the statement that calls a function. It is fetched when the function runs, because a prepared
+/// statement is bound during one statement and executed during another.
 pub(super) struct Cancel(Arc<AtomicBool>);
 
 impl Cancel {
-    /// Of what the session runs now.
+    /// Returns the flag of the statement that the session is running now.
     pub(super) fn of(session: &SessionInfo) -> Cancel {
         Cancel(session.interrupt.flag())
     }
@@ -51,7 +51,7 @@ impl Cancel {
         Ok(())
     }
 
-    /// Returns the error once it is to stop.
+    /// Waits until the statement is cancelled, and returns the error.
     pub(super) async fn happens(&self) -> Error {
         loop {
             if let Err(error) = self.check() {
@@ -62,7 +62,7 @@ impl Cancel {
     }
 }
 
-/// How often a function that waits looks whether it is to stop.
+/// How often a waiting function checks for cancellation.
 const CANCEL_STEP: Duration = Duration::from_millis(20);
 
 impl FunctionContext {
@@ -92,7 +92,7 @@ impl FunctionContext {
         })
     }
 
-    /// Schemas of the search path that exist.
+    /// The schemas of the search path that exist.
     fn schemas(&self) -> Vec<String> {
         let exists = |name: &String| {
             name != quiver_catalog::TEMPORARY_SCHEMA_NAME && self.database.schema_named(name).is_some()
@@ -110,7 +110,7 @@ fn fixed(name: &str, ty: SqlType, text: String) -> Function {
     Function::new(name, Volatility::Stable, ty, move |args| Ok(constant(args, &text)))
 }
 
-/// A role's name, asked for when the function runs: a prepared statement outlives SET ROLE.
+/// A function that returns a role's name. It reads the name when it runs, because a prepared statement outlives SET ROLE.
 fn user(name: &str, context: &FunctionContext, of: fn(&Settings) -> String) -> Function {
     let settings = context.settings.clone();
     Function::new(name, Volatility::Stable, SqlType::Name, move |args| Ok(constant(args, &of(&settings))))
@@ -238,7 +238,7 @@ fn current_schemas(context: &Arc<FunctionContext>) -> Function {
 pub(super) fn current_setting(context: &Arc<FunctionContext>, volatility: Volatility) -> Function {
     let context = context.clone();
     let show = move |name: &str| match name.eq_ignore_ascii_case("quiver.session_token") {
-        // The statement reads a cut that covers all that its session has seen, and this node has applied that cut.
+        // The statement's read snapshot covers everything that its session has seen, and this node has applied it.
         true => Ok(context.cluster().read_snapshots().seen_now(context.session.database_id).to_token()),
         false => context.settings.show(name),
     };

@@ -1,4 +1,5 @@
-//! pg_cancel_backend and pg_terminate_backend: one session stops another. pg_reload_conf: the server reads its configuration again.
+//! `pg_cancel_backend` and `pg_terminate_backend`, which stop another session, and `pg_reload_conf`, which reloads the server's
+//! configuration.
 
 use super::FunctionContext;
 use super::sequence::wait;
@@ -22,7 +23,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     ]
 }
 
-/// pg_reload_conf: as `kill -HUP` does.
+/// `pg_reload_conf`, which has the same effect as `kill -HUP`.
 fn reload_conf(context: &Arc<FunctionContext>) -> Function {
     let context = context.clone();
     Function::new("pg_reload_conf", Volatility::Volatile, SqlType::Bool, move |args| {
@@ -42,7 +43,7 @@ fn signal(context: &Arc<FunctionContext>, name: &str, stop: Stop) -> Function {
     })
 }
 
-/// Whether there is such a session; 42501 if it is somebody else's.
+/// Signals a session and returns whether it exists. Fails with 42501 if the current role may not signal it.
 fn send(context: &FunctionContext, pid: i64, stop: Stop) -> Result<bool> {
     let backends = context.session.backends.upgrade();
     let found = i32::try_from(pid).ok().and_then(|pid| backends?.find(pid));

@@ -29,7 +29,7 @@ fn result(types: &[SqlType]) -> Result<SqlType> {
     Err(Error::new(SqlState::UNDEFINED_FUNCTION, message))
 }
 
-/// `(userid, dbid, queryid)`: 0, and what is left out, means any.
+/// Resets the statistics that match `(userid, dbid, queryid)`. An argument that is 0 or omitted matches everything.
 fn reset(context: &FunctionContext, args: &Args<'_>) -> Result<arrow::array::ArrayRef> {
     context.require_grant(RESET_OID, "pg_stat_statements_reset")?;
     let given = (0..args.count()).map(|place| args.int8(place)).collect::<Result<Vec<_>>>()?;

@@ -12,7 +12,7 @@ use quiver_base::{Result, SqlType};
 use quiver_types::to_datafusion;
 use std::sync::Arc;
 
-/// By its name; `None` for others.
+/// Returns the bit string aggregate with this name, if there is one.
 pub fn bit_aggregate(name: &str) -> Option<Arc<AggregateUDF>> {
     let (name, word, of): (_, _, fn(u8, u8) -> u8) = match name {
         "bit_and" => ("bit_and", "AND", |a, b| a & b),
@@ -24,7 +24,7 @@ pub fn bit_aggregate(name: &str) -> Option<Arc<AggregateUDF>> {
     Some(Arc::new(AggregateUDF::new_from_impl(BitAggregate { name, word, of: Operation(of), signature })))
 }
 
-/// What two bytes become.
+/// The bitwise operation that combines two bytes.
 #[derive(Clone, Copy, Debug)]
 struct Operation(fn(u8, u8) -> u8);
 

@@ -1,5 +1,5 @@
-//! Aggregates whose result is made of every row in order: json_agg and its kin over values that are JSON already, and string_agg.
-//! They sort and sift their rows themselves, so that each of several in one query may have an order of its own.
+//! Aggregates that collect all rows in order: `string_agg`, and the `json_agg` family over values already converted to JSON. They
+//! sort and filter their own rows, so each aggregate in a query can have a different order.
 
 mod array;
 mod groups;
@@ -23,7 +23,7 @@ use quiver_base::SqlType;
 use std::sync::Arc;
 use written::Shape;
 
-/// An aggregate by its name in lower case: ours, or DataFusion's by its name there.
+/// Looks up an aggregate by its lower-case name: one of Quiver's, or else DataFusion's aggregate of that name.
 pub fn aggregate(name: &str, engine: &SessionState) -> Option<Arc<AggregateUDF>> {
     if let Some(collect) = Collect::named(name) {
         return Some(Arc::new(AggregateUDF::new_from_impl(collect)));
@@ -52,7 +52,7 @@ pub fn bytes_collected() -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::new_from_impl(Collect::of("string_agg", Shape::Bytes, SqlType::Bytea)))
 }
 
-/// The aggregate as it writes arrays and rows: PostgreSQL's `json_agg` begins a line for each.
+/// Returns the variant of a JSON aggregate for arrays and rows, each of which PostgreSQL's `json_agg` puts on a new line.
 pub fn on_lines(aggregate: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
     let known = aggregate.inner().downcast_ref::<Collect>();
     let Some(Collect { name, shape: Shape::Array { jsonb: false, strict, .. }, .. }) = known else {
@@ -62,12 +62,12 @@ pub fn on_lines(aggregate: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::new_from_impl(Collect::of(name, shape, SqlType::Json)))
 }
 
-/// Names of the aggregates here whose result is in the order of their rows.
+/// Whether the named aggregate is one of those here, whose result depends on the order of the rows.
 pub fn is_collected(name: &str) -> bool {
     name == "array_agg" || Collect::named(name).is_some()
 }
 
-/// What the rows of a call are like.
+/// Describes the input rows of a call.
 fn plan(made: Made, args: &AccumulatorArgs<'_>) -> DfResult<Plan> {
     let key = |key: &PhysicalSortExpr| Ok((key.expr.data_type(args.schema)?, key.options));
     // The sort key of DISTINCT is its only argument, but a volatile one is evaluated a second time for it.
@@ -176,7 +176,7 @@ impl AggregateUDFImpl for Collect {
     }
 
     fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> DfResult<Option<Arc<dyn AggregateUDFImpl>>> {
-        // Rows that come in order stay in it.
+        // Rows that arrive sorted keep their order.
         Ok(Some(self))
     }
 }

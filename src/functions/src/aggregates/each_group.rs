@@ -1,5 +1,5 @@
-//! Aggregates that know one group only, for many groups. The time that a batch takes depends on its rows, not on how many groups there are,
-//! and what a single group collected is given up once its result is made.
+//! Adapts aggregates that support only one group to many groups. The time for a batch depends on its rows, not on the number of
+//! groups, and a single group's state is freed as soon as its result is built.
 
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array};
 use arrow::compute::take_arrays;
@@ -45,7 +45,7 @@ pub fn for_one_group(call: &AggregateFunctionExpr) -> &AggregateFunctionExpr {
     call.fun().inner().downcast_ref::<EachGroup>().map_or(call, |each| &each.call)
 }
 
-/// A call whose accumulators are made by itself.
+/// Wraps an aggregate call, which creates the accumulators itself.
 #[derive(Debug)]
 struct EachGroup {
     call: Arc<AggregateFunctionExpr>,
@@ -124,7 +124,7 @@ impl AggregateUDFImpl for EachGroup {
     }
 }
 
-/// An accumulator that is asked for its result once, and has no memory from then on.
+/// An accumulator that is evaluated once and then frees its memory.
 #[derive(Debug)]
 struct Once(Option<Box<dyn Accumulator>>);
 
@@ -178,7 +178,7 @@ impl Groups {
         Groups { call, accumulators: Vec::new(), bytes: 0 }
     }
 
-    /// Hands each group its rows.
+    /// Passes each group's rows to its accumulator.
     fn each(
         &mut self,
         values: &[ArrayRef],
@@ -215,7 +215,7 @@ impl Groups {
         Ok(())
     }
 
-    /// What the first groups give, which are forgotten.
+    /// Removes the emitted groups, and returns the result of `give` for each.
     fn emit<T>(&mut self, emitted: EmitTo, give: fn(&mut dyn Accumulator) -> Result<T>) -> Result<Vec<T>> {
         let mut given = Vec::new();
         for mut accumulator in emitted.take_needed(&mut self.accumulators) {

@@ -1,5 +1,5 @@
-//! `min` and `max`, for which NaN is greater than every other float. DataFusion's own begin each group at the last finite number,
-//! let a NaN replace any value and any value a NaN, and take a NaN whose sign is set for the least.
+//! `min` and `max` for which NaN is greater than every other float. DataFusion's versions start each group at the extreme finite
+//! number, let NaN and other values replace each other, and treat a NaN with its sign bit set as the smallest value.
 
 use super::group_extremes::best_of_each_group;
 use arrow::array::ArrayRef;

@@ -1,4 +1,4 @@
-//! avg of intervals: months, days and time are added up apart and divided by the count as PostgreSQL divides an interval.
+//! `avg` of intervals. Months, days and time are summed separately, then divided by the count as PostgreSQL divides an interval.
 
 use crate::datetime::time::{divided, out_of_range};
 use arrow::array::{Array, ArrayRef, AsArray};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(crate) struct IntervalMean([i64; 4]);
 
-/// What is handed from one part of an aggregation to the next: four bigints.
+/// The fields of the partial aggregation state: four bigints.
 pub(crate) fn state_fields() -> Vec<FieldRef> {
     let names = ["months", "days", "microseconds", "count"];
     names.into_iter().map(|name| Arc::new(Field::new(name, DataType::Int64, false))).collect()

@@ -1,13 +1,13 @@
-//! Aggregates and window functions over arrays whose items carry their SQL type as a label, as those of `varchar[]` do. DataFusion
-//! drops the label from a value that it holds on to, and then finds the result to be of another type than it has promised.
+//! Preserves the SQL type label on array items, such as those of `varchar[]`, through aggregates and window functions. DataFusion
+//! drops the label from values that it stores, and then rejects the result because it differs from the declared type.
 
 use crate::typed_as;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 use quiver_base::SqlType;
 
-/// A call whose first argument is of type `first`. One that gives back such an array is given it without labels, and its result
-/// gets them again. Any other call is returned as it is.
+/// Rewrites a call whose first argument has type `first`. If the call returns such an array, the labels are removed from its
+/// argument and restored on its result. Any other call is returned unchanged.
 pub fn keeping_item_labels(mut call: Expr, first: Option<&SqlType>) -> Expr {
     let (name, args, is_window) = match &mut call {
         Expr::AggregateFunction(it) => (it.func.name(), &mut it.params.args, false),
@@ -46,7 +46,7 @@ pub fn keeping_item_labels(mut call: Expr, first: Option<&SqlType>) -> Expr {
     typed(call, ty)
 }
 
-/// The type that is left of one without its label; `None` if it needs none.
+/// The type that remains when the label is removed, or `None` if the type needs no label.
 fn plain(ty: &SqlType) -> Option<SqlType> {
     SqlType::from_arrow(&ty.arrow_type()).filter(|plain| plain != ty && *ty != SqlType::Unknown)
 }

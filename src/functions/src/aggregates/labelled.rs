@@ -1,4 +1,4 @@
-//! Aggregates that say the SQL type of their result, where its Arrow type alone does not.
+//! Aggregates that label their result with its SQL type, where the Arrow type alone is ambiguous.
 
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::error::Result as DfResult;
@@ -10,7 +10,7 @@ use datafusion::logical_expr::{
 use quiver_base::{SQL_TYPE_KEY, SqlType};
 use std::sync::Arc;
 
-/// `array_agg` whose result says what its items are, where their Arrow type alone does not.
+/// Wraps an aggregate, such as `array_agg`, and labels its result with a SQL type.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Labelled {
     other: Arc<AggregateUDF>,
@@ -86,7 +86,7 @@ impl AggregateUDFImpl for Labelled {
         Ok(other.map(|other| Arc::new(labelled(other)) as Arc<dyn AggregateUDFImpl>))
     }
 
-    // Without it, the engine takes rows in the opposite order for rows in order.
+    // Without this method, DataFusion treats rows in reverse order as if they were in the requested order.
     fn reverse_expr(&self) -> ReversedUDAF {
         reversed(&self.other, |other| labelled_aggregate(other, self.ty.clone()))
     }

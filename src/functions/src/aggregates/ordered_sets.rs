@@ -1,4 +1,4 @@
-//! What percentile_disc, percentile_cont and mode take of the sorted array of their values.
+//! Computes `percentile_disc`, `percentile_cont` and `mode` from the sorted array of a group's values.
 
 use crate::datetime::time::{multiplied, out_of_range};
 use crate::ordering::comparable;
@@ -37,7 +37,7 @@ pub(crate) fn functions() -> Vec<Function> {
     ]
 }
 
-/// Where the values of a row are among the items of all rows; NULL counts for nothing.
+/// The positions of a row's values among the items of all rows. NULLs are skipped.
 fn places(lists: &ListArray, row: usize) -> Vec<usize> {
     if lists.is_null(row) {
         return Vec::new();
@@ -52,7 +52,7 @@ fn picked(lists: &ListArray, places: impl Iterator<Item = Option<usize>>) -> Res
     Ok(take(lists.values(), &indices, None)?)
 }
 
-/// The most frequent value, the first of them in the order.
+/// The most frequent value. A tie goes to the value that sorts first.
 fn mode(args: &Args<'_>) -> Result<ArrayRef> {
     let lists = args.array(0).as_list::<i32>();
     let keys = comparable(lists.values().clone(), &item_of(args.types))?;
@@ -78,7 +78,7 @@ fn checked(fraction: f64) -> Result<f64> {
     Err(Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message))
 }
 
-/// The first value that so large a share of all values does not come after.
+/// The position of the first value at which the cumulative share of the values reaches `fraction`.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)] // counts of rows
 fn discrete(places: &[usize], fraction: f64) -> Option<usize> {
     let number = (fraction * places.len() as f64).ceil() as usize;

@@ -1,4 +1,4 @@
-//! sum of reals, which is a real: added up as reals are.
+//! `sum` of `real` values, which adds in single precision and returns a `real`.
 
 use super::float_sum::float_overflow;
 use arrow::array::{ArrayRef, AsArray};
@@ -50,7 +50,7 @@ impl AggregateUDFImpl for RealSum {
 #[derive(Debug)]
 struct Total {
     sum: Option<f32>,
-    /// Of a DISTINCT sum: the bits of what is in it.
+    /// For a DISTINCT sum, the bit patterns of the values already added.
     seen: Option<HashSet<u32>>,
 }
 

@@ -1,5 +1,5 @@
-//! Variances, covariances and regressions of doubles, added up as PostgreSQL does (float8_accum, float8_regr_accum), so that
-//! the last digits are the same. A window whose frame moves is computed anew for each row, as there.
+//! Variances, covariances and regressions of doubles. They accumulate as PostgreSQL does (`float8_accum`, `float8_regr_accum`),
+//! so that the last digits match. As in PostgreSQL, a moving window frame is recomputed for each row.
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};
 use arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
@@ -17,7 +17,7 @@ use quiver_types::to_datafusion;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// What the sums give in the end; `None` is NULL.
+/// Computes the final result from the sums. `None` is NULL.
 type Figure = fn(&Sums) -> Option<f64>;
 
 /// The aggregate of that name; `None` if there is none.
@@ -50,7 +50,7 @@ pub(crate) fn regression_aggregate(name: &str) -> Option<Arc<AggregateUDF>> {
     Some(Arc::new(AggregateUDF::new_from_impl(Moment { name, figure: Shown(figure), pairs, signature })))
 }
 
-/// A function that takes no part in what aggregates are equal: their names say it.
+/// A final function that is ignored when aggregates are compared, because their names identify them.
 #[derive(Clone, Copy)]
 struct Shown(Figure);
 
@@ -82,7 +82,7 @@ impl std::hash::Hash for Shown {
 struct Moment {
     name: &'static str,
     figure: Shown,
-    /// Of two arguments, y and x; of one, which is x.
+    /// Whether the aggregate takes two arguments, y and x, instead of x alone.
     pairs: bool,
     signature: Signature,
 }
@@ -142,7 +142,7 @@ impl AggregateUDFImpl for Moment {
     }
 }
 
-/// Youngs and Cramer's sums.
+/// The running sums of the Youngs-Cramer algorithm.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sums {
     n: f64,
@@ -158,12 +158,12 @@ impl Sums {
         (self.n > 0.0).then_some(value)
     }
 
-    /// A sum over the number of values, or one less.
+    /// Divides a sum by the number of values minus `less`.
     fn over(&self, sum: f64, less: f64) -> Option<f64> {
         (self.n > less).then(|| sum / (self.n - less))
     }
 
-    /// NULL where all x are the same.
+    /// Returns `value`, or NULL if all x are equal.
     fn sloped(&self, value: f64) -> Option<f64> {
         (self.n > 0.0 && self.sxx != 0.0).then_some(value)
     }
@@ -175,14 +175,14 @@ impl Sums {
         self.sy += y;
         if before.n > 0.0 {
             let (of_x, of_y) = (x * self.n - self.sx, y * self.n - self.sy);
-            // In PostgreSQL's order of operations, which is another one for pairs.
+            // This follows PostgreSQL's order of operations, which is different for pairs.
             let scale = if pairs { 1.0 / (self.n * before.n) } else { 1.0 };
             self.sxx += of_x * of_x * scale / if pairs { 1.0 } else { self.n * before.n };
             self.syy += of_y * of_y * scale;
             self.sxy += of_x * of_y * scale;
             self.check(&before, x, y)?;
         } else {
-            // Infinity and NaN leave nothing to tell of squares.
+            // After an infinity or a NaN, the sums of squares are undefined.
             if !x.is_finite() {
                 (self.sxx, self.sxy) = (f64::NAN, f64::NAN);
             }
@@ -193,7 +193,7 @@ impl Sums {
         Ok(())
     }
 
-    /// 22003 where finite values give an infinite sum.
+    /// Fails with 22003 if finite values produced an infinite sum.
     fn check(&mut self, before: &Sums, x: f64, y: f64) -> DfResult<()> {
         let sums = [self.sx, self.sxx, self.sy, self.syy, self.sxy];
         if !sums.iter().any(|sum| sum.is_infinite()) {
@@ -242,7 +242,7 @@ impl Sums {
     }
 }
 
-/// x and y of each row; `None` where one is NULL. With one argument, x alone.
+/// The x and y of each row, or `None` if either is NULL. An aggregate of one argument has only x.
 fn rows(values: &[ArrayRef], pairs: bool) -> Vec<Option<(f64, f64)>> {
     let first = values[0].as_primitive::<Float64Type>();
     if !pairs {
@@ -252,7 +252,7 @@ fn rows(values: &[ArrayRef], pairs: bool) -> Vec<Option<(f64, f64)>> {
     first.iter().zip(second.iter()).map(|(y, x)| Some((x?, y?))).collect()
 }
 
-/// One group.
+/// The accumulator for a single group.
 #[derive(Debug)]
 struct One {
     figure: Shown,
@@ -372,7 +372,7 @@ impl Accumulator for Frame {
     }
 }
 
-/// Many groups.
+/// The accumulator for many groups.
 struct Groups {
     figure: Shown,
     pairs: bool,

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{
 };
 use std::sync::Arc;
 
-/// The name by which statements call an aggregate of a plan.
+/// Maps the name of an aggregate in a plan to its name in SQL.
 pub fn called(name: &str) -> &str {
     if name == TOTAL { "sum" } else { name }
 }
@@ -47,7 +47,7 @@ impl Exact {
 
 impl AggregateUDFImpl for Exact {
     fn name(&self) -> &str {
-        // Not by the name "sum": DataFusion would add up sums of integers as bigints are added.
+        // The name must not be "sum", or DataFusion would add up sums of integers with bigint arithmetic.
         if self.mean { self.inner.name() } else { TOTAL }
     }
 

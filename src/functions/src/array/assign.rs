@@ -37,7 +37,7 @@ pub enum Step {
 
 /// The function of an old value, a new part and subscripts that returns the changed value.
 pub fn assign_part(ty: SqlType, steps: Vec<Step>) -> Function {
-    // Functions of one name count as equal.
+    // Functions with the same name compare equal, so the name includes the steps.
     let path = steps.iter().map(|step| match step {
         Step::Field(at) => format!(".{at}"),
         Step::Slice(lower, upper) => format!("[{}:{}]", lower.map_or("", |_| "i"), upper.map_or("", |_| "j")),

@@ -1,4 +1,4 @@
-//! Which arrays have items of others: `@>`, `<@` and `&&`. NULL is no item that another one has.
+//! The array operators `@>`, `<@` and `&&`. A NULL item never matches an item of the other array.
 
 use crate::ordering::{comparable, unsigned_zeros};
 use crate::{Args, Function};
@@ -43,13 +43,13 @@ impl Items<'_> {
         self.lists.values().null_count() > 0 && self.places(row).any(|at| self.lists.values().is_null(at))
     }
 
-    /// The set of all rows.
+    /// For a constant, the set of its items, which all rows share.
     fn constant(&self) -> Option<HashSet<&[u8]>> {
         self.is_constant.then(|| self.of(0).collect())
     }
 }
 
-/// What an array holds in its last dimension.
+/// The type of the items in an array's innermost dimension.
 fn innermost(ty: &SqlType) -> &SqlType {
     match ty {
         SqlType::Array(item) => innermost(item),
@@ -57,7 +57,7 @@ fn innermost(ty: &SqlType) -> &SqlType {
     }
 }
 
-/// An array of arrays as that of its innermost items: dimensions do not count. A vector is one item, though a list carries it.
+/// Flattens nested arrays, because containment ignores dimensions. A vector is one item, although it is stored as a list.
 fn flat(lists: &ListArray, of_vectors: bool) -> Result<ListArray> {
     let inner = lists.values().as_list_opt::<i32>();
     let Some(inner) = inner.filter(|inner| !of_vectors || inner.value_type().is_nested()) else {
@@ -71,7 +71,7 @@ fn flat(lists: &ListArray, of_vectors: bool) -> Result<ListArray> {
     )
 }
 
-/// The innermost items of arrays, in a form in which equal ones are alike.
+/// The innermost items of arrays, normalised so that equal items have the same representation.
 fn in_one_form(lists: &ListArray, item: &SqlType) -> Result<ListArray> {
     let of_vectors = matches!(item, SqlType::Vector(_) | SqlType::Halfvec(_));
     let (_, offsets, items, nulls) = flat(lists, of_vectors)?.into_parts();
@@ -97,11 +97,11 @@ fn in_one_form(lists: &ListArray, item: &SqlType) -> Result<ListArray> {
     Ok(ListArray::try_new(field, offsets, items, nulls)?)
 }
 
-/// Whether a row's items, and the set of them if it is one for all rows, have what the other row has.
+/// Tests the two arrays of a row. Each side has its items and, if it is a constant, the set of those items.
 type Check = fn(Side<'_>, Side<'_>, usize) -> bool;
 type Side<'a> = (&'a Items<'a>, Option<&'a HashSet<&'a [u8]>>);
 
-/// What `check` says of the items of each row's two arrays; NULL where one of them is.
+/// Applies `check` to the two arrays of each row. The result is NULL if either array is NULL.
 fn pairs(args: &Args<'_>, check: Check) -> Result<ArrayRef> {
     let (left, right) = (args.array(0), args.array(1));
     let (Some(left), Some(right)) = (left.as_list_opt::<i32>(), right.as_list_opt::<i32>()) else {

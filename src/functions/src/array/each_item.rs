@@ -1,4 +1,4 @@
-//! Arrays with something made of each of their items: a cast, the key that an item compares by, or a match with a value.
+//! Maps an expression over the items of arrays: a cast, a comparison key, or a match against a value.
 
 use crate::Function;
 use arrow::array::{
@@ -17,10 +17,10 @@ use quiver_base::{Result, SqlType};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// How many pairs of a value and an item are tested at once.
+/// The number of value and item pairs that are tested in one batch.
 const PAIRS_MAX: usize = 16;
 
-/// What `of` makes of each item, in which the placeholder `name` stands for it.
+/// A function that evaluates `of` for each item of an array. In `of`, the placeholder `name` stands for the item.
 pub fn each_item(of: Expr, name: &str, item: &SqlType, made: SqlType) -> Result<Function> {
     let text = format!("each {of}");
     let schema: SchemaRef = Arc::new(Schema::new(vec![item.field(name, true)]));

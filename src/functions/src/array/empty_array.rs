@@ -1,4 +1,4 @@
-//! An empty array in the place of NULL.
+//! Replaces NULL with an empty array.
 
 use crate::Function;
 use arrow::array::{Array, BooleanArray, ListArray};

@@ -1,4 +1,4 @@
-//! Functions that return rows, as functions that return a list: what `unnest` makes rows of.
+//! Set-returning functions, implemented as functions that return a list, which `unnest` turns into rows.
 
 use crate::json::raw::{as_text, as_written, elements, members};
 use crate::{Args, Function};
@@ -55,7 +55,7 @@ pub(crate) fn functions() -> Vec<Function> {
     list
 }
 
-/// Appends what a function makes of a document.
+/// Appends the values that a function extracts from a document.
 type Take = fn(&str, &mut StringBuilder) -> Result<()>;
 
 fn append<'a>(
@@ -65,7 +65,7 @@ fn append<'a>(
     parts.try_for_each(|part| part.map(|part| out.append_option(part)))
 }
 
-/// The list that an array is, whatever its lower bound.
+/// The plain array type with the same items, regardless of the lower bound.
 fn items_type(types: &[SqlType]) -> SqlType {
     match types.first() {
         Some(SqlType::Int2Vector) => array(SqlType::Int2),
@@ -75,7 +75,7 @@ fn items_type(types: &[SqlType]) -> SqlType {
     }
 }
 
-/// 1 to the length of the longest list.
+/// The numbers from 1 to the length of the longest list.
 fn ordinals(args: &Args<'_>) -> Result<ArrayRef> {
     let lists: Vec<Option<&ListArray>> =
         (0..args.count()).map(|index| args.array(index).as_list_opt::<i32>()).collect();
@@ -111,7 +111,7 @@ fn options(args: &Args<'_>, part: fn(&str) -> Option<String>) -> Result<ArrayRef
 
 fn documents(args: &Args<'_>, is_jsonb: bool, take: Take) -> Result<ArrayRef> {
     let documents = args.text(0)?;
-    // A literal has no type yet: its text is not a jsonb's.
+    // A literal has no type yet, so its text is not in the canonical form of jsonb.
     let untyped = is_jsonb && matches!(args.ty(0), SqlType::Unknown | SqlType::Text);
     let mut out = texts();
     for document in &documents {

@@ -1,4 +1,4 @@
-//! Arrays made of arrays: all of them have the same dimensions, as those of PostgreSQL must.
+//! Builds arrays of arrays. As in PostgreSQL, all inner arrays must have the same dimensions.
 
 use crate::Function;
 use crate::aggregates::labelled::reversed;
@@ -17,7 +17,7 @@ use quiver_base::{Error, MultiArrays, Result, SQL_TYPE_KEY, SqlState, SqlType};
 use quiver_types::to_datafusion;
 use std::sync::Arc;
 
-/// The lengths of an array in each of its dimensions; none of NULL and of an empty one.
+/// The length of each dimension of an array. NULL and an empty array have no dimensions.
 fn dimensions(lists: &ListArray, row: usize) -> Vec<i32> {
     if lists.is_null(row) || lists.value_length(row) == 0 {
         return Vec::new();
@@ -43,7 +43,7 @@ fn wrong(message: &str) -> Error {
     Error::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
-/// What `ARRAY[a, b]` makes of arrays: an empty one if all are empty or NULL.
+/// Checks the result of `ARRAY[a, b]` over arrays. The result is an empty array if all of them are empty or NULL.
 pub fn matching_arrays() -> Function {
     Function::typed(
         "matching_arrays",
@@ -70,7 +70,7 @@ pub fn matching_arrays() -> Function {
     )
 }
 
-/// The lists with so many items each: all or none of those they have.
+/// Rebuilds the lists with the given lengths. Each list keeps either all of its items or none.
 fn without_items(lists: &ListArray, lengths: Vec<usize>) -> Result<ArrayRef> {
     let keep = (0..lists.len()).flat_map(|row| {
         let count = usize::try_from(lists.value_length(row)).unwrap_or(0);
@@ -158,7 +158,7 @@ impl AggregateUDFImpl for OfArrays {
     }
 }
 
-/// Collects what it is given, and looks at it in the end.
+/// An accumulator that collects its input and validates it at the end.
 #[derive(Debug)]
 struct Checked(Box<dyn Accumulator>);
 
@@ -243,7 +243,7 @@ impl GroupsAccumulator for CheckedGroups {
     }
 }
 
-/// What accumArrayResultArr refuses, in the order of the rows.
+/// Raises the errors of PostgreSQL's `accumArrayResultArr`, in row order.
 fn check(lists: &ListArray) -> Result<()> {
     let items = lists.value(0);
     let multi = SqlType::from_arrow(items.data_type()).filter(|ty| matches!(ty, SqlType::MultiArray(_)));

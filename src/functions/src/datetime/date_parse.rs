@@ -1,4 +1,4 @@
-//! to_date and to_timestamp: dates and times read by a template.
+//! `to_date` and `to_timestamp`, which parse dates and times by a template.
 
 use crate::SessionContext;
 use crate::jsonpath::template::lax;
@@ -9,7 +9,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::calendar::{DAY_US, days_from_civil, days_in_month, instant_of_local_us};
 use std::sync::Arc;
 
-/// Patterns, longest first where one begins with another, with the digits they take at most; 0 for words.
+/// The patterns and their maximum number of digits, which is 0 for words. A pattern comes before any that is a prefix of it.
 const PATTERNS: [(&str, usize); 21] = [
     ("HH24", 2),
     ("HH12", 2),
@@ -76,7 +76,7 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
 /// From the first timestamp, in 4714 BC, to the last.
 const EPOCH_SECONDS: std::ops::RangeInclusive<f64> = -210_866_803_200.0..=9_223_371_331_200.0;
 
-/// Seconds since 1970.
+/// Converts seconds since 1970 to timestamps.
 fn of_epoch(args: &Args<'_>) -> Result<arrow::array::ArrayRef> {
     let seconds = args.float8(0)?;
     let times = seconds.iter().map(|seconds| {
@@ -117,7 +117,7 @@ fn read_column(args: &Args<'_>, convert: impl Fn(i64, Option<i32>) -> i64) -> Re
         .collect()
 }
 
-/// What a text has said.
+/// The fields parsed from a text.
 #[derive(Debug)]
 struct Found {
     year: i64,
@@ -135,9 +135,9 @@ fn invalid(message: String) -> Error {
     Error::new(SqlState::INVALID_DATETIME_FORMAT, message)
 }
 
-/// A text by its template, in microseconds since 1970 of its own zone.
+/// Parses a text by a template, and returns the local time in microseconds since 1970.
 fn read(text: &str, format: &str) -> Result<i64> {
-    // What a text does not say of the year is 1 BC.
+    // The year defaults to 1 BC.
     let mut found = Found {
         year: 0,
         month: 1,
@@ -162,7 +162,7 @@ fn read(text: &str, format: &str) -> Result<i64> {
                 word(&mut found, pattern, written, text)?
             } else {
                 text = text.trim_start();
-                // Beside another number, or after FX, a number has its width.
+                // A number has a fixed width next to another number, or after FX.
                 let fixed = PATTERNS.iter().any(|(it, width)| {
                     *width > 0 && format.get(..it.len()).is_some_and(|at| at.eq_ignore_ascii_case(it))
                 });
@@ -268,7 +268,7 @@ fn word<'a>(found: &mut Found, pattern: &str, written: &str, text: &'a str) -> R
             }
             None => Err(invalid(format!("invalid value \"{}\" for \"{written}\"", text.trim()))),
         },
-        // The day of the week says nothing that the date does not.
+        // The day of the week is skipped, because the date determines it.
         "DAY" | "DY" => Ok(after(lower.bytes().take_while(u8::is_ascii_alphabetic).count())),
         "TH" => Ok(after(if begins(&["st", "nd", "rd", "th"]).is_some() { 2 } else { 0 })),
         _ => Ok(text),

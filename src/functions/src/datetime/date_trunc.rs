@@ -1,4 +1,4 @@
-//! date_trunc: times cut down to a unit, by the calendar of a zone.
+//! `date_trunc`, which truncates times to a unit by the calendar of a time zone.
 
 use super::dates::{HOUR_US, of_local, unit};
 use super::zones::{instant_in, local_in, timestamp_out_of_range, zone_named};
@@ -91,7 +91,7 @@ pub(crate) fn truncated(args: &Args<'_>, style: &CastStyle) -> Result<ArrayRef> 
         }
         let unit = units.value(row);
         if !is_instant(values.value(row)) {
-            // Also of infinity only a unit that there is can be asked for.
+            // The unit must be valid even if the value is infinite.
             truncated_local(unit, 0)?;
             out.append_value(values.value(row));
             continue;

@@ -16,32 +16,32 @@ use quiver_types::calendar::{
 use quiver_types::{CastContext, cast_array};
 use std::sync::Arc;
 
-/// Microseconds of an hour.
+/// The number of microseconds in an hour.
 pub(crate) const HOUR_US: i64 = 3_600_000_000;
 
-/// A point in time or a span, as its parts.
+/// A point in time or an interval, split into its fields.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Parts {
-    /// Of the calendar.
+    /// The calendar year.
     pub(crate) year: i64,
-    /// 1 to 12; of a span: what is beyond years.
+    /// The month, from 1 to 12. For an interval, the months that remain after whole years.
     pub(crate) month: i64,
     day: i64,
-    /// Of a point: since its midnight; of a span: all of it.
+    /// Microseconds since midnight. For an interval, its whole time part.
     time_us: i64,
-    /// Of a point: days since 1970.
+    /// Days since 1970, for a point in time.
     pub(crate) days: Option<i64>,
-    /// Of a point: microseconds since 1970.
+    /// Microseconds since 1970, for a point in time.
     instant_us: i64,
-    /// Seconds east of Greenwich, of a timestamptz.
+    /// The offset of a timestamptz, in seconds east of Greenwich.
     offset_s: Option<i32>,
-    /// A time alone.
+    /// Whether the value is a time of day without a date.
     is_time: bool,
-    /// No point at all: whether it is `infinity` or `-infinity`.
+    /// Set for an infinite value: true for `infinity`, false for `-infinity`.
     infinite: Option<bool>,
 }
 
-/// The parts of a time of day and date, as microseconds since 1970 of their own zone.
+/// Splits a local date and time, given in microseconds since 1970.
 pub(crate) fn of_local(local_us: i64) -> Parts {
     let days = local_us.div_euclid(DAY_US);
     let (year, month, day) = civil_from_days(days);
@@ -53,21 +53,21 @@ pub(crate) fn of_local(local_us: i64) -> Parts {
         time_us: local_us.rem_euclid(DAY_US),
         days: Some(days),
         instant_us: local_us,
-        // Infinity may be asked for its zone, and has none.
+        // The zone fields can be requested for infinity, although it has no zone.
         offset_s: infinite.map(|_| 0),
         infinite,
         ..Parts::default()
     }
 }
 
-/// The parts of a day since 1970, which may be further away than microseconds count.
+/// Splits a date given in days since 1970, which may be outside the range of microsecond timestamps.
 fn of_day(days: i64) -> Parts {
     let (year, month, day) = civil_from_days(days);
     let infinite = (!i32::try_from(days).is_ok_and(is_day)).then_some(days > 0);
     Parts { year, month: month.into(), day: day.into(), days: Some(days), infinite, ..Parts::default() }
 }
 
-/// The parts of every row; `zone` is where a timestamptz is looked at.
+/// Splits the value of each row. A timestamptz is interpreted in `zone`.
 fn parts(args: &Args<'_>, index: usize, zone: Zone) -> Result<Vec<Option<Parts>>> {
     let each = |array: &ArrayRef, part: &dyn Fn(usize) -> Parts| {
         (0..array.len()).map(|row| array.is_valid(row).then(|| part(row))).collect()
@@ -195,7 +195,7 @@ fn field(name: &str, parts: &Parts, ty: &SqlType) -> Result<(i128, u8)> {
     }
 }
 
-/// Of infinity: what grows with time is infinite too, other fields have no value.
+/// Whether a field grows monotonically with time. For infinity, such fields are infinite and the others are NULL.
 fn grows(name: &str) -> bool {
     matches!(unit(name), "year" | "isoyear" | "decade" | "century" | "millennium" | "julian" | "epoch")
 }
@@ -215,12 +215,12 @@ fn unsupported(name: &str, ty: &SqlType) -> Error {
     }
 }
 
-/// Units that a date alone has none of.
+/// Whether a unit is smaller than a day, so that a date does not have it.
 fn is_within_day(name: &str) -> bool {
     matches!(unit(name), "microseconds" | "milliseconds" | "second" | "minute" | "hour")
 }
 
-/// A year as it is called: before 1 is -1.
+/// Converts an astronomical year to a calendar year, in which the year before 1 is -1.
 fn in_era(year: i64) -> i64 {
     if year <= 0 { year - 1 } else { year }
 }
@@ -230,7 +230,7 @@ fn era(year: i64, length: i64) -> i64 {
     if year > 0 { (year + length - 1) / length } else { -((-(year - 1) + length - 1) / length) }
 }
 
-/// A unit's one spelling.
+/// Returns the canonical spelling of a unit.
 pub(crate) fn unit(name: &str) -> &'static str {
     let name = name.to_ascii_lowercase();
     const UNITS: [(&str, &[&str]); 21] = [
@@ -270,7 +270,7 @@ pub(crate) fn iso_week(days: i64) -> (i64, i64) {
     (year, (thursday - days_from_civil(year, 1, 1)) / 7 + 1)
 }
 
-/// `extract(field FROM source)` with a field that is known: its scale is the result's.
+/// `extract(field FROM source)` for a constant field, which determines the scale of the result.
 pub fn extract(name: &str, zone: Zone) -> Function {
     let (field_name, unit) = (name.to_owned(), unit(name));
     let returns = move |types: &[SqlType]| {
@@ -417,8 +417,8 @@ pub(crate) fn out_of_range(what: &str) -> Error {
     Error::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{what} out of range"))
 }
 
-/// The date and time that `age` counts with. As in PostgreSQL `infinity` is the last number of microseconds since 2000, and
-/// `-infinity` none that has a date.
+/// The date and time that `age` computes with. As in PostgreSQL, `infinity` is the largest number of microseconds since 2000, and
+/// `-infinity` is out of range.
 fn aged(local_us: i64) -> Result<Parts> {
     if local_us == i64::MIN {
         return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range"));
@@ -428,7 +428,7 @@ fn aged(local_us: i64) -> Result<Parts> {
     Ok(Parts { time_us: at.time_us, ..of_day(days + i64::from(POSTGRES_EPOCH_DAYS)) })
 }
 
-/// Years, months and days between two times, as a calendar counts.
+/// The calendar difference between two times, in years, months and days.
 fn age(a: Parts, b: Parts) -> IntervalMonthDayNano {
     if (a.days, a.time_us) < (b.days, b.time_us) {
         let it = age(b, a);
@@ -452,7 +452,7 @@ fn age(a: Parts, b: Parts) -> IntervalMonthDayNano {
     )
 }
 
-/// `time + interval * sign`, around the clock; months and days of the interval do not count.
+/// `time + interval * sign`, wrapping around at midnight. The interval's months and days are ignored.
 fn time_shift(args: &Args<'_>) -> Result<ArrayRef> {
     let (times, intervals) = (args.cast(0, &SqlType::Time(None))?, args.cast(1, &SqlType::Interval(None))?);
     let times = times.as_primitive::<Time64MicrosecondType>();

@@ -1,4 +1,5 @@
-//! Functions from an interval to an interval: `justify_days`, `justify_hours`, `justify_interval`, and the cut to a type's fields.
+//! Functions from an interval to an interval: `justify_days`, `justify_hours`, `justify_interval`, and truncation to the fields
+//! of an interval type.
 
 use crate::Function;
 use arrow::array::{AsArray, IntervalMonthDayNanoArray};
@@ -14,7 +15,7 @@ const DAY_NS: i64 = DAY_US * 1000;
 /// Months, days and nanoseconds, with room for carries.
 type Wide = [i64; 3];
 
-/// `interval_to_year` and its kin drop what is finer than the last field of a type such as `interval day to hour`.
+/// `interval_to_year` and similar functions drop everything finer than the last field of a type such as `interval day to hour`.
 pub(crate) fn functions() -> Vec<Function> {
     vec![
         each("justify_days", justify_days),
@@ -56,7 +57,7 @@ fn justify_hours([months, days, ns]: Wide) -> Wide {
     same_sign_time([months, days + ns / DAY_NS, ns % DAY_NS])
 }
 
-/// Makes months of whole 30 days, and gives months and days one sign.
+/// Converts each 30 days to a month, and gives months and days the same sign.
 fn justify_days([months, days, ns]: Wide) -> Wide {
     let (months, days) = (months + days / 30, days % 30);
     match (months.signum(), if days == 0 { ns.signum() } else { days.signum() }) {
@@ -66,7 +67,7 @@ fn justify_days([months, days, ns]: Wide) -> Wide {
     }
 }
 
-/// Gives days and time one sign.
+/// Gives the days and the time the same sign.
 fn same_sign_time([months, days, ns]: Wide) -> Wide {
     match (days.signum(), ns.signum()) {
         (1, -1) => [months, days - 1, ns + DAY_NS],

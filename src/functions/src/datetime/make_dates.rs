@@ -46,7 +46,7 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     ]
 }
 
-/// A local time of a zone that is given by name or by its distance from Greenwich.
+/// Converts a local time to an instant. The zone is given by name or as an offset from UTC.
 fn in_zone(local_us: i64, name: &str) -> Result<i64> {
     if name.starts_with(|c: char| c.is_ascii_digit()) {
         let message = format!("invalid input syntax for type numeric time zone: \"{name}\"");
@@ -64,7 +64,7 @@ fn in_zone(local_us: i64, name: &str) -> Result<i64> {
     }
 }
 
-/// `+05:30` in seconds.
+/// Parses an offset such as `+05:30` into seconds.
 fn offset_s(text: &str) -> Option<i64> {
     let sign = if text.starts_with('-') { -1 } else { 1 };
     let digits = text.strip_prefix(['+', '-'])?;
@@ -105,7 +105,7 @@ fn civil(year: i64, month: i64, day: i64, shown: fn(i64) -> i64) -> Result<i64> 
         Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message)
     };
     let month = u32::try_from(month).ok().filter(|it| (1..=12).contains(it) && year != 0).ok_or_else(bad)?;
-    // The least integer has no year of the other era.
+    // The smallest integer cannot be negated to give a year BC.
     if !(1..=31).contains(&day) || year == i64::from(i32::MIN) {
         return Err(bad());
     }
@@ -134,7 +134,7 @@ fn clock(args: &Args<'_>, from: usize, row: usize) -> Result<Option<i64>> {
     Ok(Some(hour * HOUR_US + minute * 60_000_000 + (second * 1e6).round_ties_even() as i64))
 }
 
-/// As C's `%g` prints a number.
+/// Formats a number as C's `%g` does.
 pub(crate) fn general(value: f64) -> String {
     if !value.is_finite() {
         return if value.is_nan() { "NaN".to_owned() } else { format!("{value}").replace("inf", "Infinity") };

@@ -1,4 +1,4 @@
-//! OVERLAPS: whether two spans of time, each given by two ends or by one and a length, have an instant in common.
+//! OVERLAPS, which tests whether two periods share an instant. A period is given by two endpoints, or by a start and a length.
 
 use super::series::later;
 use crate::SessionContext;
@@ -58,7 +58,7 @@ fn ends(args: &Args<'_>, index: usize, starts: &[Option<i64>], zone: Zone) -> Re
     starts.iter().zip(steps.iter()).map(end).collect()
 }
 
-/// From its lesser end, as far as the other is known.
+/// A period that starts at its earlier endpoint. If one endpoint is NULL, the other is the start.
 #[derive(Clone, Copy)]
 struct Span {
     start: i64,
@@ -73,7 +73,7 @@ impl Span {
         })
     }
 
-    /// The end is not of the span, unless it is its start too.
+    /// A period excludes its end, unless the end equals its start.
     fn overlaps(self, other: Span) -> Option<bool> {
         let (earlier, later) = if self.start <= other.start { (self, other) } else { (other, self) };
         if earlier.start == later.start {

@@ -16,7 +16,7 @@ use quiver_types::calendar::{
 use quiver_types::{CastContext, CastStyle, cast_array};
 use std::sync::Arc;
 
-/// Items of one list at most; in FROM, series of integers are made as they are read instead.
+/// The maximum number of items in one list. In FROM, integer series are streamed instead.
 const LIMIT: usize = 50_000_000;
 
 pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
@@ -55,7 +55,7 @@ fn no_step() -> Error {
     Error::new(SqlState::INVALID_PARAMETER_VALUE, "step size cannot equal zero")
 }
 
-/// Collects the items of every row: from `start` on, as long as `next` gives one.
+/// Collects the series of each row, from `start` until `next` returns no item.
 struct Items<T> {
     values: Vec<T>,
     counts: Vec<usize>,
@@ -73,12 +73,12 @@ impl<T: Clone + PartialOrd> Items<T> {
         while if up { at <= stop } else { at >= stop } {
             pace.step()?;
             self.values.push(at.clone());
-            // Wide items reach the same memory sooner.
+            // Wider items reach the memory limit sooner.
             if self.values.len() * size_of::<T>() > LIMIT * size_of::<i64>() {
                 return Err(too_long());
             }
             match next(at.clone())? {
-                // After infinity comes infinity, for ever.
+                // A step from infinity gives infinity, so the series would never end.
                 Some(following) if following == at => return Err(too_long()),
                 Some(following) => at = following,
                 None => break,
@@ -107,7 +107,7 @@ fn integers(args: &Args<'_>, item: &SqlType) -> Result<ArrayRef> {
         if step == 0 {
             return Err(no_step());
         }
-        // Known without making any of them.
+        // The length is known without generating any item.
         let (first, last) = (i128::from(start.value(row)), i128::from(stop.value(row)));
         if (last - first) / i128::from(step) >= LIMIT as i128 {
             return Err(too_long());
@@ -189,7 +189,7 @@ fn times(args: &Args<'_>, item: &SqlType, style: &CastStyle) -> Result<ArrayRef>
     list(item, arrow::compute::cast(&values, &item.arrow_type())?, items.counts)
 }
 
-/// A point in time an interval later: months and days by the zone's calendar, the rest as it passes.
+/// Adds an interval to an instant: months and days by the zone's calendar, and the rest as elapsed time.
 pub(crate) fn later(at_us: i64, step: IntervalMonthDayNano, zone: Zone) -> Option<i64> {
     if !is_instant(at_us) {
         return Some(at_us);

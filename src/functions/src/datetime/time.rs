@@ -87,7 +87,7 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     list
 }
 
-/// An interval times or divided by a number; fractions of months become days, of days time.
+/// Multiplies or divides an interval by a number. Fractions of months carry into days, and fractions of days into the time.
 fn scaled(name: &str, scale: fn(f64, f64) -> f64) -> Function {
     let by_division = name == "interval_div";
     Function::new(name, Volatility::Immutable, SqlType::Interval(None), move |args| {
@@ -113,7 +113,7 @@ fn scaled(name: &str, scale: fn(f64, f64) -> f64) -> Function {
     })
 }
 
-/// An interval's parts multiplied or divided by a number; 22008 past its range.
+/// Multiplies or divides an interval's parts by a number. Fails with 22008 on overflow.
 fn scaled_value(
     (months, days, micros): (i32, i32, i64),
     factor: f64,
@@ -146,7 +146,7 @@ fn scaled_value(
     ))
 }
 
-/// An interval multiplied by a number; 22008 past its range.
+/// Multiplies an interval by a number. Fails with 22008 on overflow.
 pub(crate) fn multiplied(value: IntervalMonthDayNano, factor: f64) -> Result<IntervalMonthDayNano> {
     scaled_value((value.months, value.days, value.nanoseconds / 1000), factor, |part, factor| part * factor)
 }
@@ -156,7 +156,7 @@ pub(crate) fn divided(parts: (i32, i32, i64), factor: f64) -> Result<IntervalMon
     scaled_value(parts, factor, |part, factor| part / factor)
 }
 
-/// 22008.
+/// The error for an interval that is out of range (22008).
 pub(crate) fn out_of_range() -> Error {
     Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range")
 }

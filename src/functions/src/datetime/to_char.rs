@@ -11,7 +11,7 @@ use quiver_types::calendar::{DAY_US, days_from_civil, is_instant, offset_at_s};
 use std::fmt::Write;
 use std::sync::Arc;
 
-/// Patterns in capitals. Of those that fit the longest is meant.
+/// The patterns, in upper case. The longest match wins.
 const PATTERNS: [&str; 60] = [
     "A.D.", "A.M.", "AD", "AM", "B.C.", "BC", "CC", "D", "DAY", "DD", "DDD", "DY", "FF1", "FF2", "FF3",
     "FF4", "FF5", "FF6", "HH", "HH12", "HH24", "I", "ID", "IDDD", "IW", "IY", "IYY", "IYYY", "J", "MI", "MM",
@@ -36,7 +36,7 @@ const MONTHS: [&str; 12] = [
 const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 const ROMAN: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 
-/// The function; `zone` is where timestamptz is shown.
+/// Returns `to_char`, which formats timestamptz values in `zone`.
 pub(crate) fn function(zone: Zone) -> Function {
     Function::new("to_char", Volatility::Stable, SqlType::Text, move |args| to_char(args, zone))
 }
@@ -135,7 +135,7 @@ fn parsed(template: &str) -> Vec<Part<'_>> {
     parts
 }
 
-/// What patterns show of a point in time, or of a span.
+/// The fields of a point in time or an interval that patterns can print.
 #[derive(Debug, Default)]
 struct Moment {
     year: i64,
@@ -208,7 +208,7 @@ impl Moment {
             self.push_word(out, pattern, written, fill);
             return Ok(());
         };
-        // A sign has a place of its own, but before a day.
+        // The sign does not count towards the width, except in a number of days.
         let signed = number < 0 && !matches!(pattern, "DD" | "DDD");
         let width = if fill { width + usize::from(signed) } else { 0 };
         let _ = write!(out, "{number:0width$}");
@@ -220,7 +220,7 @@ impl Moment {
         if self.year <= 0 && !self.is_span { 1 - self.year } else { self.year }
     }
 
-    /// A number and how many digits it fills; `None` of what is no number.
+    /// The value of a numeric pattern and its padded width, or `None` if the pattern is not numeric.
     fn number(&self, pattern: &str) -> Option<(i64, usize)> {
         let year = self.shown_year();
         let (iso_year, iso_week) = if pattern.starts_with('I') { iso_week(self.days) } else { (1, 1) };
@@ -288,7 +288,7 @@ impl Moment {
             "TH" => (ordinal_suffix(out).to_uppercase(), 0),
             _ => (self.zone_word(pattern), 0),
         };
-        // As the pattern is written.
+        // The word takes the letter case of the pattern.
         let is_lower = |at: usize| written.chars().nth(at).is_some_and(char::is_lowercase);
         let word = match (is_lower(0), is_lower(1)) {
             (true, _) => word.to_lowercase(),
@@ -313,14 +313,14 @@ impl Moment {
     }
 }
 
-/// Whether a span has what a pattern shows.
+/// Whether a pattern is valid for intervals.
 fn is_of_spans(pattern: &str) -> bool {
     const DATES: [&str; 14] =
         ["A.D.", "AD", "B.C.", "BC", "MONTH", "MON", "DAY", "DY", "D", "ID", "TZ", "TZH", "TZM", "OF"];
     !DATES.contains(&pattern)
 }
 
-/// The ending of the number that the text ends with.
+/// The ordinal suffix for the number at the end of the text.
 fn ordinal_suffix(text: &str) -> &'static str {
     let start = text.rfind(|c: char| !c.is_ascii_digit()).map_or(0, |at| at + 1);
     let number: u64 = text.get(start..).and_then(|digits| digits.parse().ok()).unwrap_or(0);
@@ -337,7 +337,7 @@ fn ordinal_suffix(text: &str) -> &'static str {
 mod tests {
     use super::*;
 
-    /// What PostgreSQL 16 prints.
+    /// The expected values are the output of PostgreSQL 16.
     #[test]
     fn templates_print_as_in_postgresql() {
         let value = chrono::NaiveDate::from_ymd_opt(2024, 5, 6)

@@ -19,7 +19,7 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     vec![at_time_zone(context), moved("date_add", 1, context), moved("date_subtract", -1, context)]
 }
 
-/// A zone by an abbreviation, its name, or an offset as POSIX has it: to the west. 22023 if there is none.
+/// Looks up a zone by abbreviation, by name or by POSIX offset, which is positive to the west. Fails with 22023 if none matches.
 pub(crate) fn zone_named(name: &str) -> Result<Zone> {
     let posix = || Some(Zone::Fixed(-i32::try_from(posix_offset_s(name)?).ok()?));
     posix().or_else(|| zone_by_name(name)).ok_or_else(|| {
@@ -27,7 +27,7 @@ pub(crate) fn zone_named(name: &str) -> Result<Zone> {
     })
 }
 
-/// The instant of a wall-clock time. Infinity stays.
+/// Converts a wall-clock time to an instant. Infinity is unchanged.
 pub(crate) fn instant_in(zone: Zone, local_us: i64) -> Option<i64> {
     match zone {
         _ if !is_instant(local_us) => Some(local_us),
@@ -36,7 +36,7 @@ pub(crate) fn instant_in(zone: Zone, local_us: i64) -> Option<i64> {
     }
 }
 
-/// The wall-clock time of an instant. Infinity stays.
+/// Converts an instant to a wall-clock time. Infinity is unchanged.
 pub(crate) fn local_in(zone: Zone, instant_us: i64) -> Option<i64> {
     match is_instant(instant_us) {
         true => instant_us.checked_add(i64::from(offset_at_s(zone, instant_us)) * 1_000_000),
@@ -44,7 +44,7 @@ pub(crate) fn local_in(zone: Zone, instant_us: i64) -> Option<i64> {
     }
 }
 
-/// A zone by what it is ahead of UTC.
+/// The zone that is ahead of UTC by this interval.
 fn by_interval(offset: IntervalMonthDayNano) -> Result<Zone> {
     if offset.months != 0 || offset.days != 0 {
         let message = "interval time zone must not include months or days";
@@ -53,7 +53,7 @@ fn by_interval(offset: IntervalMonthDayNano) -> Result<Zone> {
     i32::try_from(offset.nanoseconds / 1_000_000_000).map(Zone::Fixed).map_err(|_| out_of_range())
 }
 
-/// The zone of every row that wants one.
+/// Resolves the zone of each row for which `is_wanted` is true.
 fn zones(args: &Args<'_>, index: usize, is_wanted: impl Fn(usize) -> bool) -> Result<Vec<Option<Zone>>> {
     if *args.ty(index) == SqlType::Interval(None) {
         let offsets = args.cast(index, &SqlType::Interval(None))?;
@@ -62,7 +62,7 @@ fn zones(args: &Args<'_>, index: usize, is_wanted: impl Fn(usize) -> bool) -> Re
         return wanted.map(|offset| offset.map(by_interval).transpose()).collect();
     }
     let names = args.text(index)?;
-    // Mostly one for all rows.
+    // All rows usually have the same zone.
     let mut last: Option<(String, Zone)> = None;
     let mut zone = |name: &str| match &last {
         Some((known, zone)) if known == name => Ok(*zone),
@@ -76,7 +76,7 @@ fn zones(args: &Args<'_>, index: usize, is_wanted: impl Fn(usize) -> bool) -> Re
     wanted.map(|name| name.map(&mut zone).transpose()).collect()
 }
 
-/// `timezone(zone, t)`, which AT TIME ZONE means: a timestamp in that zone as an instant, and the other way round.
+/// `timezone(zone, t)`, which implements AT TIME ZONE. It converts a timestamp in that zone to an instant, or the reverse.
 fn at_time_zone(context: &Arc<SessionContext>) -> Function {
     let style = context.style.clone();
     let returns = |types: &[SqlType]| {
@@ -98,7 +98,7 @@ fn at_time_zone(context: &Arc<SessionContext>) -> Function {
         };
         let times = cast_array(args.array(1), &from, &to, CastContext::Explicit, &style)?;
         let times = times.as_primitive::<TimestampMicrosecondType>();
-        // A row without a time has none in whatever zone, and infinity is the same in all, those that there are not included.
+        // NULL and infinity are unchanged in every zone, so their zone is not looked up and need not exist.
         let named = args.array(0);
         let zones = zones(args, 0, |row| times.is_valid(row) && is_instant(times.value(row)))?;
         let moved = times.iter().zip(zones).enumerate().map(|(row, pair)| match pair {
@@ -132,7 +132,7 @@ pub(crate) fn timestamp_out_of_range() -> Error {
     Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range")
 }
 
-/// `date_add(t, interval, zone)`: by the calendar of a zone, the session's if none is named.
+/// `date_add(t, interval, zone)`, which uses the calendar of `zone`, or by default of the session's time zone.
 fn moved(name: &str, sign: i32, context: &Arc<SessionContext>) -> Function {
     let own = context.style.input.time_zone;
     let style = context.style.clone();
@@ -162,10 +162,10 @@ fn moved(name: &str, sign: i32, context: &Arc<SessionContext>) -> Function {
     })
 }
 
-/// A timestamp and an interval: months and days are added by the calendar of a zone. 22008 past the range.
+/// Adds or subtracts an interval to or from a timestamp, months and days by the calendar of `zone`. Fails with 22008 on overflow.
 pub fn interval_math(operator: &'static str, ty: &SqlType, zone: Zone) -> Function {
     let is_local = *ty == SqlType::Timestamp(None);
-    // PostgreSQL's names for these types: calls are resolved by them.
+    // Calls are resolved by name, so these are PostgreSQL's function names for these types.
     let (name, sign) = match (is_local, operator) {
         (true, "+") => ("timestamp_pl_interval", 1),
         (true, _) => ("timestamp_mi_interval", -1),

@@ -1,5 +1,5 @@
-//! Values as JSON: to_json, json_build_object and their kin, and the aggregates that collect such values. json is written
-//! as PostgreSQL writes it; jsonb is the same text in its canonical form.
+//! Converts values to JSON: `to_json`, `json_build_object`, related functions and the JSON aggregates. json is formatted as
+//! PostgreSQL formats it, and jsonb is the canonical form of the same text.
 
 use crate::SessionContext;
 use crate::{Args, Function};
@@ -97,13 +97,13 @@ fn scalar(text: &str, ty: &SqlType) -> String {
     match ty {
         SqlType::Json | SqlType::Jsonb | SqlType::Bool => out.push_str(text),
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => out.push_str(text),
-        // NaN and infinities are no numbers of JSON.
+        // NaN and the infinities are not valid JSON numbers.
         SqlType::Float4 | SqlType::Float8 | SqlType::Numeric(_) if !text.ends_with(['N', 'y']) => {
             out.push_str(text)
         }
         SqlType::Timestamp(_) => put_string(&text.replacen(' ', "T", 1), &mut out),
         SqlType::Timestamptz(_) => {
-            // An offset of whole hours has its minutes too.
+            // The minutes of an offset are written even if they are zero.
             let (text, era) = text.strip_suffix(" BC").map_or((text, ""), |text| (text, " BC"));
             let whole = text.rsplit(['+', '-']).next().is_some_and(|offset| offset.len() == 2);
             let minutes = if whole { ":00" } else { "" };
@@ -118,7 +118,7 @@ fn null_key() -> Error {
     Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key")
 }
 
-/// Texts that are as they should be for json, in canonical form for jsonb.
+/// Builds the result array. The texts are kept unchanged for json, and converted to canonical form for jsonb.
 fn finish(texts: Vec<Option<String>>, ty: &SqlType) -> Result<ArrayRef> {
     let mut out = StringBuilder::new();
     for text in texts {
@@ -177,7 +177,7 @@ fn build_object<const SKIPS_NULLS: bool, const HAS_UNIQUE_KEYS: bool>(
     finish(out, ty)
 }
 
-/// Keys are strings, whatever the value was.
+/// Converts any JSON value to a string for use as a key.
 fn as_key(json: &str) -> String {
     if json.starts_with('"') {
         return json.to_owned();
@@ -259,7 +259,7 @@ fn object_of_arrays(args: &Args<'_>, ty: &SqlType, _style: &CastStyle) -> Result
     finish(out, ty)
 }
 
-/// Of an array or a row. With a true second argument, each item on a line of its own.
+/// Converts an array or a row to JSON. If the second argument is true, each item is on its own line.
 fn array_to_json(args: &Args<'_>, ty: &SqlType, style: &CastStyle) -> Result<ArrayRef> {
     let plain = json_texts(args.array(0), args.ty(0), style)?;
     if args.count() == 1 {

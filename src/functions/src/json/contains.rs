@@ -1,14 +1,14 @@
-//! `jsonb @> constant` over documents as they are written: a part is found without making a tree of each document.
+//! Evaluates `jsonb @> constant` on the text of documents, without parsing each document into a tree.
 
 use super::raw::{as_text, elements, members};
 use super::sort_key::number_key;
 use quiver_base::{Result, check_interrupts};
 use quiver_types::decode::Json;
 
-/// Items of arrays in a part up to which documents are looked through again for each of them.
+/// The maximum number of array items in a constant for which a document's text is rescanned once per item.
 const ITEMS_MAX: usize = 16;
 
-/// What documents are asked for.
+/// The value that documents are tested for.
 pub(crate) struct Part {
     json: Json,
     is_small: bool,
@@ -20,12 +20,12 @@ impl Part {
         Part { json, is_small }
     }
 
-    /// Whether a jsonb contains it.
+    /// Whether a jsonb document contains this value.
     pub(crate) fn is_in(&self, document: &str) -> Result<bool> {
         if !self.is_small {
             return contains_tree(&Json::parse(document)?, &self.json);
         }
-        // At the top an array contains a plain value that is one of its items.
+        // A top-level array contains a scalar that is one of its items.
         if self.json.is_scalar() && document.starts_with('[') {
             return any(elements(document)?, |item| is_inside(item, &self.json));
         }
@@ -33,7 +33,7 @@ impl Part {
     }
 }
 
-/// Items of all arrays.
+/// Counts the items of all arrays in a value.
 fn items(part: &Json) -> usize {
     match part {
         Json::Array(list) => list.len() + list.iter().map(items).sum::<usize>(),
@@ -73,7 +73,7 @@ fn is_inside(whole: &str, part: &Json) -> Result<bool> {
         Json::String(text) => Ok(whole.starts_with('"') && is_text(whole, text)),
         Json::Number(number) => {
             let is_number = !whole.starts_with(['"', '[', '{', 't', 'f', 'n']);
-            // Whole numbers are written in one way.
+            // An integer has only one text form.
             let is_plain = |number: &str| number.bytes().all(|byte| byte.is_ascii_digit());
             let is_other = || is_plain(whole) && is_plain(number);
             Ok(is_number && (whole == number || !is_other() && equal(&Json::Number(whole.to_owned()), part)))
@@ -83,7 +83,7 @@ fn is_inside(whole: &str, part: &Json) -> Result<bool> {
     }
 }
 
-/// Whether a string that is written with its quotes is this text.
+/// Whether a quoted JSON string equals `text`.
 pub(crate) fn is_text(written: &str, text: &str) -> bool {
     match (written.as_bytes(), text.as_bytes()) {
         ([b'"', first, ..], [wanted, ..]) if first != wanted && *first != b'\\' => false,
@@ -103,7 +103,7 @@ fn any<T>(items: impl IntoIterator<Item = T>, holds: impl Fn(T) -> Result<bool>)
     Ok(false)
 }
 
-/// As PostgreSQL has it: at the top an array contains a plain value that is one of its items, further down only what is of its own kind.
+/// Containment as in PostgreSQL: a top-level array contains its scalar items, but nested values must be of the same kind.
 fn contains_tree(whole: &Json, part: &Json) -> Result<bool> {
     match whole {
         Json::Array(items) if part.is_scalar() => Ok(items.iter().any(|item| equal(item, part))),
@@ -117,7 +117,7 @@ fn contains_inside(whole: &Json, part: &Json) -> Result<bool> {
             Some(found) => contains_inside(found, value),
             None => Ok(false),
         }),
-        // Each item with each: long arrays take their time.
+        // This compares every pair of items, which is slow for long arrays.
         (Json::Array(whole), Json::Array(part)) => all(part, |value| {
             check_interrupts()?;
             let lacks = all(whole, |found| contains_inside(found, value).map(|contains| !contains));
@@ -148,7 +148,7 @@ fn equal(a: &Json, b: &Json) -> bool {
 mod tests {
     use super::*;
 
-    /// Every document with every other one, in both ways.
+    /// Tests every pair of documents, in both directions.
     #[test]
     fn documents_contain_what_their_trees_contain() -> Result<()> {
         let documents = [

@@ -1,4 +1,5 @@
-//! Changed documents: jsonb_set, jsonb_insert, jsonb_strip_nulls, `#-`, jsonb_pretty, and values at a path.
+//! Functions that edit documents or their values at a path: `jsonb_set`, `jsonb_insert`, `jsonb_strip_nulls`, `#-`,
+//! `jsonb_pretty`.
 
 use super::raw;
 use crate::{Args, Function};
@@ -71,13 +72,13 @@ fn documents(args: &Args<'_>, change: fn(Json) -> String) -> Result<ArrayRef> {
     Ok(Arc::new(changed.collect::<Result<StringArray>>()?))
 }
 
-/// What is done to a document at a path with a value and a flag.
+/// An edit of a document, given a path, a value and a flag.
 type Change = fn(&mut Json, &[Option<String>], Json, bool) -> Result<()>;
 
-/// Steps of which some may be NULL.
+/// The steps of a path, which may be NULL.
 type Path = Vec<Option<String>>;
 
-/// 22023 for a document that has no parts.
+/// Fails with 22023 if the document is a scalar.
 fn check_container(document: &Json, verb: &str) -> Result<()> {
     match document.is_scalar() {
         true => {
@@ -118,7 +119,7 @@ fn at_path(args: &Args<'_>, default: bool, change: Change) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// `jsonb_set_lax(document, path, value, create, treatment)`: what a NULL value means is said.
+/// `jsonb_set_lax(document, path, value, create, treatment)`, where `treatment` selects how a NULL value is handled.
 fn set_lax(args: &Args<'_>) -> Result<ArrayRef> {
     let values = args.text(2)?;
     let treatments = if args.count() > 4 { Some(args.text(4)?) } else { None };
@@ -232,7 +233,7 @@ fn insert(document: &mut Json, path: &[Option<String>], value: Json, after: bool
     })
 }
 
-/// Calls `change` with the container that the last step of a path names something in, if it is there.
+/// Calls `change` with the container to which the last step of a path applies, if that container exists.
 fn descend(
     at: &mut Json,
     path: &[Option<String>],
@@ -292,7 +293,7 @@ fn strip_nulls(value: &mut Json) {
     }
 }
 
-/// Of json, which may have a key twice, and so has no tree.
+/// Strips nulls from the text of a json value. It can have duplicate keys, so it is not parsed into a tree.
 fn put_without_nulls(text: &str, out: &mut String) -> Result<()> {
     if text.starts_with('[') {
         out.push('[');

@@ -1,4 +1,4 @@
-//! Takes JSON apart as it is written, without a tree and without copies. The text is JSON: whoever made it has checked.
+//! Splits JSON text into its parts without building a tree or copying. The text must already have been validated as JSON.
 
 use quiver_base::{Error, Result, SqlState};
 use quiver_types::decode::unescaped_length;
@@ -34,7 +34,7 @@ pub(crate) fn members(text: &str) -> Result<impl Iterator<Item = (&str, &str)> +
     Ok(std::iter::from_fn(move || Some((parts.next()?, parts.next()?))))
 }
 
-/// What stands between the commas and colons of an array or an object.
+/// Iterates over the parts between the commas and colons of an array or an object.
 #[derive(Clone, Debug)]
 pub(crate) struct Parts<'a> {
     text: &'a str,
@@ -61,7 +61,7 @@ impl<'a> Iterator for Parts<'a> {
     }
 }
 
-/// The place behind the string whose first quote is at `start`.
+/// The position just after the string whose opening quote is at `start`.
 pub(super) fn string_end(bytes: &[u8], start: usize) -> usize {
     let mut at = start + 1;
     while let Some(rest) = bytes.get(at..) {

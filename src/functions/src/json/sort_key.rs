@@ -89,7 +89,7 @@ fn push_number(number: &str, out: &mut Vec<u8>) {
         return out.push(1);
     };
     let point = mantissa.iter().position(|it| *it == b'.').unwrap_or(mantissa.len());
-    // The place of the first digit that counts.
+    // The decimal position of the first significant digit.
     let place = point as i64 - first as i64 + i64::from(point < first) + exponent;
     let place = i32::try_from(place).unwrap_or(if place < 0 { i32::MIN } else { i32::MAX });
     out.push(if negative { 0 } else { 2 });

@@ -22,7 +22,7 @@ pub(super) enum Stop {
     Suppressible(Error),
     /// An error that always reaches the client.
     Fatal(Error),
-    /// An item exists, and that was the question.
+    /// An item was found, which answers an existence test.
     Found,
 }
 
@@ -46,9 +46,9 @@ pub(super) type Sink<'s, 'a> = dyn FnMut(Item<'a>) -> Flow + 's;
 /// The state that an expression inherits from the expressions around it.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'s, 'a> {
-    /// `@`.
+    /// The value of `@`.
     pub(super) current: Option<&'s Item<'a>>,
-    /// `last`.
+    /// The value of `last`.
     last: i64,
     /// Whether a missing key or element yields nothing instead of an error. This holds in lax mode, and after `.**`.
     pub(super) ignores_structure: bool,
@@ -70,13 +70,13 @@ impl Scope<'_, '_> {
         Ok(Scope { depth: self.depth + 1, ..self })
     }
 
-    /// An item lacks the structure that a step expects.
+    /// Handles an item that lacks the structure that a step expects.
     pub(super) fn mismatch(&self, state: SqlState, message: std::fmt::Arguments<'_>) -> Flow {
         if self.ignores_structure { Ok(()) } else { Err(Stop::new(state, message.to_string())) }
     }
 }
 
-/// The argument `vars`.
+/// Reads the argument `vars`, which must be an object.
 pub(super) fn variables(text: &str) -> Result<Node<'_>> {
     let variables = Node::root(Cow::Borrowed(text), 1);
     if variables.is_object() {

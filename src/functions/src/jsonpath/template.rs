@@ -12,9 +12,9 @@ use std::sync::LazyLock;
 /// What a pattern reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reads {
-    /// A number of so many digits.
+    /// A number with this many digits.
     Number(Field, usize),
-    /// One of these words, in any case, with the number of the first.
+    /// One of these words, in any letter case. The number is the value of the first word.
     Word(Field, &'static [&'static str], i64),
     /// `Y,YYY`.
     YearWithComma,
@@ -33,7 +33,7 @@ const ROMAN_MONTHS: &[&str] = &["i", "ii", "iii", "iv", "v", "vi", "vii", "viii"
 const DAYS: &[&str] = &["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
 const SHORT_DAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// The patterns, each before those that begin it.
+/// The patterns. Each comes before any pattern that is a prefix of it.
 #[rustfmt::skip]
 const PATTERNS: &[(&str, Reads)] = {
     use Field::*;
@@ -197,7 +197,7 @@ impl<'t> Template<'t> {
         }
     }
 
-    /// The patterns decide the type of the result.
+    /// Parses a text. The patterns determine the type of the result.
     pub(super) fn read(&self, text: &str) -> Result<Datetime> {
         let (mut fields, mut rest) = (Fields::default(), text);
         for (at, part) in self.0.iter().enumerate() {
@@ -336,7 +336,7 @@ impl Pattern<'_> {
     }
 }
 
-/// The integer at the beginning of a text, and the rest. One with too many digits becomes the greatest.
+/// Splits a text into its leading integer and the rest. An integer with too many digits becomes `i64::MAX`.
 fn leading_integer(text: &str) -> Option<(i64, &str)> {
     let sign = usize::from(text.starts_with(['+', '-']));
     let digits = text.bytes().skip(sign).take_while(u8::is_ascii_digit).count();

@@ -1,4 +1,5 @@
-//! Trigonometry that fails where PostgreSQL's does, and that of degrees, which is exact at multiples of 30 and 45; and the error function.
+//! Trigonometric functions with PostgreSQL's errors, their variants in degrees, which are exact at multiples of 30 and 45, and
+//! the error function.
 
 use crate::Function;
 use arrow::datatypes::Float64Type;
@@ -36,11 +37,11 @@ pub(crate) fn functions() -> Vec<Function> {
             Ok(magnitude.copysign(x))
         }),
         one("atanh", |x| match x {
-            // What the limit is, without what the C library may report of it.
+            // Return the limit directly, regardless of what the C library would report.
             1.0 => Ok(f64::INFINITY),
             -1.0 => Ok(f64::NEG_INFINITY),
             x if x.abs() < 1.0 / HUGE => Ok(x),
-            // As the C library does: by the magnitude, so that both signs are alike.
+            // Compute on the magnitude, as the C library does, so that the result is symmetric.
             x => within_one(x, |x| {
                 let a = x.abs();
                 let twice = a + a;
@@ -85,12 +86,12 @@ fn within_one(x: f64, body: fn(f64) -> f64) -> Result<f64> {
     if x.abs() > 1.0 { Err(out_of_range()) } else { Ok(body(x)) }
 }
 
-/// An angle brought between 0 and 90 degrees, and what has become of its signs.
+/// An angle reduced to the range from 0 to 90 degrees, with the sign changes that the reduction implies.
 struct Reduced {
     angle: f64,
-    /// Of functions that are odd.
+    /// The sign factor for odd functions, such as the sine.
     sign: f64,
-    /// Of the half of the circle: cosines change theirs beyond 90 degrees.
+    /// The sign factor for the cosine, which changes sign beyond 90 degrees.
     half: f64,
 }
 
@@ -124,7 +125,7 @@ fn cosine(it: &Reduced) -> f64 {
 
 fn tangent(it: &Reduced) -> f64 {
     let result = it.sign * it.half * (sine_of_quarter(it.angle) / cosine_of_quarter(it.angle) / tan_45());
-    // There is no negative zero.
+    // Avoid a negative zero.
     if result == 0.0 { 0.0 } else { result }
 }
 
@@ -140,12 +141,12 @@ fn tan_45() -> f64 {
 
 const RADIANS: f64 = 0.017_453_292_519_943_295;
 
-/// 0 to 30 degrees, exact at both ends.
+/// The sine of 0 to 30 degrees, exact at both ends.
 fn sine_to_30(x: f64) -> f64 {
     (x * RADIANS).sin() / (30.0 * RADIANS).sin() / 2.0
 }
 
-/// 0 to 60 degrees, exact at both ends.
+/// The cosine of 0 to 60 degrees, exact at both ends.
 fn cosine_to_60(x: f64) -> f64 {
     let one_minus = 1.0 - (x * RADIANS).cos();
     1.0 - one_minus / (1.0 - (60.0 * RADIANS).cos()) / 2.0
@@ -159,7 +160,7 @@ fn cosine_of_quarter(x: f64) -> f64 {
     if x <= 60.0 { cosine_to_60(x) } else { sine_to_30(90.0 - x) }
 }
 
-/// Of 0 to 1, exact at 0, 0.5 and 1.
+/// The arcsine in degrees of a value from 0 to 1, exact at 0, 0.5 and 1.
 fn arc_sine(x: f64) -> f64 {
     if x <= 0.5 { x.asin() / 0.5_f64.asin() * 30.0 } else { 90.0 - x.acos() / 0.5_f64.acos() * 60.0 }
 }

@@ -1,4 +1,4 @@
-//! Functions of doubles and characters that fail, round or print where PostgreSQL's do and DataFusion's give something else.
+//! Functions of doubles and characters whose errors, rounding or output in DataFusion differ from PostgreSQL's.
 
 use crate::{Args, Function};
 use arrow::array::{Array, ArrayRef, Float64Array, Float64Builder, StringArray};
@@ -80,7 +80,7 @@ fn apply_two(args: &Args<'_>, body: fn(f64, f64) -> Result<f64>) -> Result<Array
     Ok(Arc::new(out.finish()))
 }
 
-/// 22003 for a result that no finite operand should give: infinity, or zero where there is something left.
+/// Fails with 22003 if a result overflowed to infinity or underflowed to zero, unless the caller allows that.
 pub(crate) fn in_range(result: f64, may_overflow: bool, may_underflow: bool) -> Result<f64> {
     let problem = if result.is_infinite() && !may_overflow {
         "overflow"

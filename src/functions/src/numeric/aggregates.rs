@@ -42,7 +42,7 @@ pub fn numeric_aggregate(name: &str) -> Option<Arc<AggregateUDF>> {
     Some(Arc::new(AggregateUDF::new_from_impl(NumericAggregate { name, figure, signature })))
 }
 
-/// What an aggregate computes.
+/// The statistic that an aggregate computes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Figure {
     Sum,
@@ -51,7 +51,7 @@ enum Figure {
 }
 
 impl Figure {
-    /// The result for so many values with this sum and this sum of squares; `None` is NULL.
+    /// Computes the result from the count, the sum and the sum of squares. `None` is NULL.
     fn of(self, count: u64, sum: &Numeric, squares: &Numeric) -> Result<Option<Numeric>> {
         let n = Numeric::Small(count.into(), 0);
         Ok(Some(match self {
@@ -157,7 +157,7 @@ struct Sums {
     ty: SqlType,
     counts: Vec<u64>,
     sums: Vec<Numeric>,
-    /// Empty unless the figure needs them.
+    /// The sums of squares. Empty unless the statistic needs them.
     squares: Vec<Numeric>,
     /// The memory of sums with more than 38 digits.
     heap_bytes: usize,
@@ -428,7 +428,7 @@ impl Accumulator for Moving {
     }
 }
 
-/// The different values of one group. Of equal values, the first keeps its scale.
+/// The distinct values of one group. Among equal values, the first determines the scale.
 #[derive(Debug)]
 struct Different {
     values: BTreeSet<Numeric>,

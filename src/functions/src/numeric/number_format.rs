@@ -20,32 +20,32 @@ pub(crate) enum Part {
     Currency,
     /// S: the sign beside the digits, or after them.
     Sign,
-    /// MI: a minus or a blank.
+    /// MI: a minus sign or a space.
     Minus,
-    /// PL: a plus or a blank.
+    /// PL: a plus sign or a space.
     Plus,
-    /// SG: a sign where it stands.
+    /// SG: a plus or minus sign at this position.
     PlusMinus,
-    /// TH, th.
+    /// TH or th: an ordinal suffix.
     Ordinal {
         upper: bool,
     },
     Text(String),
 }
 
-/// A template taken apart.
+/// A parsed template.
 #[derive(Debug, Default)]
 pub(crate) struct Template {
     pub(crate) parts: Vec<Part>,
-    /// FM.
+    /// FM: suppresses padding.
     pub(crate) unpadded: bool,
-    /// PR.
+    /// PR: puts a negative number in angle brackets.
     pub(crate) angled: bool,
-    /// RN, rn.
+    /// RN or rn: Roman numerals.
     pub(crate) roman: Option<bool>,
-    /// EEEE.
+    /// EEEE: scientific notation.
     pub(crate) exponent: bool,
-    /// Digits after V.
+    /// The number of digits after V.
     pub(crate) shift: usize,
 }
 
@@ -141,7 +141,7 @@ fn quoted(template: &str) -> (usize, String) {
     (template.len(), text)
 }
 
-/// to_char of a number in its decimal form; of a double, which has so many digits.
+/// Formats a number given as decimal text. For a float, `digits` is the number of significant digits of its type.
 fn number_to_char(number: &str, format: &str, digits: Option<usize>) -> Result<String> {
     let template = template(format)?;
     if let Some(upper) = template.roman {
@@ -174,7 +174,7 @@ fn number_to_char(number: &str, format: &str, digits: Option<usize>) -> Result<S
         let negative = negative && (whole != "0" || fraction.bytes().any(|digit| digit != b'0'));
         return Ok(Writer::new(&template, negative, before, after, whole, fraction).write());
     };
-    // Digits past those that a double is sure of are left out, and a zero may be below zero.
+    // Digits beyond the float's precision are omitted, and a negative value may round to zero.
     let value: f64 = number.parse().unwrap_or(0.0);
     let known = digits.saturating_sub(format!("{:.0}", value.abs()).len());
     let shown = format!("{value:.places$}", places = after.min(known) + template.shift);
@@ -215,7 +215,7 @@ fn rounded(number: &str, places: usize, shift: usize) -> (bool, String, String) 
     (negative, if whole.is_empty() { "0" } else { whole }.to_owned(), fraction.to_owned())
 }
 
-/// A number without an exponent.
+/// Rewrites a number without an exponent.
 fn plain(number: &str) -> String {
     let Some((mantissa, exponent)) = number.split_once(['e', 'E']) else { return number.to_owned() };
     let exponent: i32 = exponent.parse().unwrap_or(0);
@@ -282,12 +282,12 @@ fn roman(number: &str, upper: bool, unpadded: bool) -> String {
 struct Writer<'a> {
     template: &'a Template,
     negative: bool,
-    /// Digits for the places before the point; fewer than places if the number is short.
+    /// The digits before the decimal point. There may be fewer than the template has positions.
     whole: Vec<u8>,
     fraction: Vec<u8>,
     places: usize,
     after: usize,
-    /// The number has more digits than places.
+    /// Whether the number has more digits than the template has positions.
     overflow: bool,
     out: String,
 }
@@ -327,7 +327,7 @@ impl<'a> Writer<'a> {
         let sign_at = parts.iter().position(|part| *part == Part::Sign);
         let sign_leads = sign_at.is_some_and(|at| first_digit.is_none_or(|digit| at < digit));
         let placed = parts.iter().any(|part| matches!(part, Part::Minus | Part::PlusMinus));
-        // What stands right before the digits.
+        // The sign or bracket that directly precedes the digits.
         let before = match (sign_at, self.template.angled, self.negative) {
             (Some(_), _, negative) if sign_leads => Some(if negative { '-' } else { '+' }),
             (Some(_), ..) => None,
@@ -465,7 +465,7 @@ pub(crate) fn numbers_to_char(args: &Args<'_>) -> Result<ArrayRef> {
 mod tests {
     use super::*;
 
-    /// What PostgreSQL 16 prints.
+    /// The expected values are the output of PostgreSQL 16.
     #[test]
     fn numbers_print_as_in_postgresql() {
         let of = |number: &str, format: &str| number_to_char(number, format, None).expect("a template");

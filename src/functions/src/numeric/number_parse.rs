@@ -1,4 +1,4 @@
-//! to_number: a text read by a template, character by character as PostgreSQL reads it (NUM_processor).
+//! `to_number`, which parses a text by a template, character by character like PostgreSQL's `NUM_processor`.
 
 use super::number_format::{Part, Template, template};
 use crate::Function;
@@ -47,7 +47,7 @@ impl<'a> Reader<'a> {
         Reader { text, at: 0, template, sign: ' ', digits: String::new(), before: 0, after: 0, point: false }
     }
 
-    /// The number as it was found, and how many of its digits are after the point.
+    /// Returns the parsed number and its count of digits after the decimal point.
     fn number(mut self) -> (String, usize) {
         for part in &self.template.parts {
             if self.at >= self.text.len() {
@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
                 Part::Ordinal { .. } => self.other(2),
                 Part::Currency => self.other(1),
                 Part::Sign => {}
-                // Whatever stands there.
+                // Literal text in the template skips any characters.
                 Part::Text(text) => self.at += text.chars().count(),
             }
         }
@@ -81,7 +81,7 @@ impl<'a> Reader<'a> {
         self.text.get(self.at).copied()
     }
 
-    /// Steps over so many characters that are no part of a number.
+    /// Skips up to `count` characters that are not part of a number.
     fn other(&mut self, count: usize) {
         for _ in 0..count {
             match self.here() {
@@ -101,7 +101,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// NUM_numpart_from_char.
+    /// Reads one digit position, like PostgreSQL's `NUM_numpart_from_char`.
     fn digit(&mut self, of_digits: bool) {
         self.at += usize::from(self.here() == Some(' '));
         if self.sign == ' ' && of_digits && !self.begun() {
@@ -141,7 +141,7 @@ impl<'a> Reader<'a> {
         self.at += 1;
     }
 
-    /// A sign behind the last digit, whose place the template does not say exactly.
+    /// Reads a sign after the last digit, where the template does not fix its exact position.
     fn sign_behind(&mut self, read: bool) {
         let has = |part: &Part| self.template.parts.contains(part);
         if has(&Part::Sign) && read {

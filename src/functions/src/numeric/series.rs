@@ -98,7 +98,7 @@ pub(super) fn ln(x: &Numeric, scale: u32) -> Result<Numeric> {
     Ok(Numeric::of_big(Rounding::Nearest.quotient(&ln, scale.into(), &(BigInt::from(1) << bits)), scale))
 }
 
-/// ln(2) with so many fractional bits.
+/// ln(2) with `bits` fractional bits.
 fn ln_2(bits: u64) -> Result<BigInt> {
     const KEPT_BITS: u64 = 512;
     static KEPT: OnceLock<BigInt> = OnceLock::new();
@@ -111,7 +111,7 @@ fn ln_2(bits: u64) -> Result<BigInt> {
     Ok(KEPT.get_or_init(|| computed) >> surplus)
 }
 
-/// ln(a / b) with so many fractional bits: 2 (z + z³/3 + z⁵/5 + …), where z is (a - b) / (a + b).
+/// ln(a / b) with `bits` fractional bits: 2 (z + z³/3 + z⁵/5 + …), where z is (a - b) / (a + b).
 fn ln_of_ratio(a: &BigInt, b: &BigInt, bits: u64) -> Result<BigInt> {
     let (sign, z) = (((a - b) << bits) / (a + b)).into_parts();
     let square = (&z * &z) >> bits;

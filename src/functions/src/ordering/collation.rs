@@ -82,7 +82,7 @@ fn key(args: &Args<'_>) -> Result<ArrayRef> {
     ))
 }
 
-/// `collation_value(key)`: the text of which this is the key.
+/// `collation_value(key)`: recovers the original text from a key.
 fn value(args: &Args<'_>) -> Result<ArrayRef> {
     check_count(args, 1)?;
     let keys = args.text(0)?;

@@ -1,4 +1,4 @@
-//! `avg(vector)` and `sum(vector)` beside the numeric ones: one function of each name, which asks its argument's type.
+//! `avg(vector)` and `sum(vector)`. Each shares one function with the numeric aggregate, which dispatches on the argument type.
 
 use super::operand::{check_same_dim, is_half};
 use super::{list_of_any_dim, out_of_range, vector_field};

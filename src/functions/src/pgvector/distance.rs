@@ -35,7 +35,7 @@ impl Distance {
         }))
     }
 
-    /// What it measures.
+    /// The metric that the function computes.
     pub fn metric(&self) -> Metric {
         self.metric
     }
@@ -69,7 +69,7 @@ impl Distance {
             }
             _ => return Err(Error::internal(format!("{} of different types", self.name))),
         };
-        // One NaN: sorting would tell a negative one from a positive one.
+        // Return a canonical NaN, because sorting distinguishes a negative NaN from a positive one.
         let distance = if distance.is_nan() { f64::NAN } else { distance };
         Ok(Some(if self.negated { -distance } else { distance }))
     }

@@ -1,4 +1,4 @@
-//! Distances of sparse vectors and bit strings, and those distances that only indexes ask for, with pgvector's arithmetic.
+//! Distances of sparse vectors and bit strings, and the support distances of indexes, computed with pgvector's arithmetic.
 
 use super::operand::{Bytes, Operand, check_same_dim, type_name};
 use super::{coerce_vector, columnar, no_function, rows_of};
@@ -24,7 +24,7 @@ pub(super) fn sparse_distance(metric: Metric, a: &SparseRef<'_>, b: &SparseRef<'
         Metric::L2 => f64::from(sum(|a, b| (a - b) * (a - b))).sqrt(),
         Metric::InnerProduct => -f64::from(sum(|a, b| a * b)),
         Metric::L1 => f64::from(sum(|a, b| (a - b).abs())),
-        // Nothing measures what sparse vectors have in common.
+        // No function computes the Jaccard distance of sparse vectors.
         Metric::Cosine | Metric::Jaccard => {
             let similarity = f64::from(sum(|a, b| a * b)) / (squares(a) * squares(b)).sqrt();
             1.0 - similarity.clamp(-1.0, 1.0)
@@ -37,7 +37,7 @@ fn sum_of_pairs(a: &SparseRef<'_>, b: &SparseRef<'_>, term: fn(f32, f32) -> f32)
     pairs(a, b).fold(0.0, |sum, (a, b)| sum + term(a, b))
 }
 
-/// Elements at every place where one of two vectors has one.
+/// The pairs of elements at each index where at least one of the two vectors has an element.
 fn pairs<'a>(a: &SparseRef<'a>, b: &SparseRef<'a>) -> impl Iterator<Item = (f32, f32)> + use<'a> {
     let (mut left, mut right) = (a.iter().peekable(), b.iter().peekable());
     std::iter::from_fn(move || {
@@ -61,7 +61,7 @@ enum Kind {
     Spherical,
 }
 
-/// A distance of bits, or one that no search is planned for.
+/// A distance between bit strings, or a distance for which the planner uses no vector search.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct Measure {
     name: &'static str,
@@ -87,7 +87,8 @@ pub(super) fn all() -> Vec<Arc<ScalarUDF>> {
 }
 
 impl Measure {
-    /// What orders bits as it does, taken as zeros and ones; `None` for what measures no bits.
+    /// The metric that gives the same order when bits are treated as vectors of zeros and ones. `None` if this is not a bit
+    /// distance.
     pub fn of_zeros_and_ones(&self) -> Option<Metric> {
         match self.kind {
             Kind::Hamming => Some(Metric::L2),

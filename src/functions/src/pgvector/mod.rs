@@ -52,7 +52,7 @@ fn coerce_vector(function: &str, ty: &DataType) -> Result<DataType> {
     }
 }
 
-/// 42883 for argument types that no overload has.
+/// The error for argument types that match no overload (42883).
 fn no_function(function: &str, types: &[DataType]) -> DataFusionError {
     let shown = |ty: &DataType| match ty {
         DataType::List(item) if *item.data_type() == DataType::Float32 => "vector".to_owned(),
@@ -77,12 +77,12 @@ fn list_of_any_dim(arg_types: &[DataType]) -> DataType {
     }
 }
 
-/// 22003.
+/// The error for an overflow or underflow (22003).
 fn out_of_range(how: &str) -> Error {
     Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("value out of range: {how}"))
 }
 
-/// A result field: one whose rows are vectors of any dimension says so, since its Arrow type alone is real[]'s.
+/// Builds a result field. A vector of unspecified dimension is labelled, because its Arrow type is the same as that of `real[]`.
 fn vector_field(name: &str, ty: DataType) -> FieldRef {
     match &ty {
         DataType::List(item) if *item.data_type() == DataType::Float32 => {
@@ -96,7 +96,7 @@ fn vectors(value: &ColumnarValue) -> Result<Vectors> {
     Vectors::new(value).map_err(quiver_types::to_datafusion)
 }
 
-/// Whether every argument is one value, so that the answer is one too; and the rows to compute.
+/// Returns whether all arguments are scalars, which makes the result a scalar too, and the number of rows to compute.
 fn rows_of(args: &[ColumnarValue], rows: usize) -> (bool, usize) {
     let constant = args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
     (constant, if constant { 1 } else { rows })

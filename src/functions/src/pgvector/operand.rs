@@ -1,4 +1,4 @@
-//! Arguments of the extension's functions, whichever of its types carries them.
+//! Reads the arguments of pgvector's functions, for each of its types.
 
 use arrow::array::{Array, BinaryArray};
 use arrow::datatypes::DataType;
@@ -8,7 +8,7 @@ use quiver_base::sparse::SparseRef;
 use quiver_base::{Error, Result, SqlState};
 use quiver_types::vector::{Vectors, sparse_values};
 
-/// Values of a column that are bytes: sparsevec, bit.
+/// A column of a type that is stored as bytes: `sparsevec` or `bit`.
 #[derive(Debug)]
 pub(super) struct Bytes {
     array: BinaryArray,
@@ -69,7 +69,7 @@ pub(super) fn is_half(ty: &DataType) -> bool {
     }
 }
 
-/// Two operands must have as many dimensions.
+/// Checks that two operands have the same number of dimensions.
 pub(super) fn check_same_dim(name: &str, a: usize, b: usize) -> Result<()> {
     if a == b {
         return Ok(());

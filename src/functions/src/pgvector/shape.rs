@@ -1,5 +1,4 @@
-//! Functions of one vector: dimensions, norm, normalised form, a part of it, its signs; comparison;
-//! concatenation.
+//! Vector functions for dimensions, norm, normalisation, subvectors, binary quantization, comparison and concatenation.
 
 use super::operand::{Bytes, Operand, is_half};
 use super::{coerce_vector, columnar, list_of_any_dim, no_function, rows_of, vector_field};
@@ -27,7 +26,7 @@ enum Kind {
     Compare(Wanted),
 }
 
-/// What is asked of two values' order.
+/// The result that a comparison function derives from the order of two values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Wanted {
     Order,
@@ -173,7 +172,7 @@ fn norm(values: impl Iterator<Item = f32>) -> f64 {
     values.fold(0.0_f64, |sum, value| sum + f64::from(value) * f64::from(value)).sqrt()
 }
 
-/// Of length one; a zero vector stays as it is.
+/// Scales a vector to unit length. A zero vector is unchanged.
 fn normalize(kind: Dense, vector: &[f32]) -> quiver_base::Result<Vec<f32>> {
     let norm = norm(vector.iter().copied());
     if norm == 0.0 {
@@ -192,7 +191,7 @@ fn normalize_sparse(value: &SparseRef<'_>, norm: f64) -> quiver_base::Result<Vec
         return Ok(sparse::encode(value.dim(), &[]));
     }
     let scaled = value.iter().map(|(index, value)| (index, (f64::from(value) / norm) as f32));
-    // What became zero is left out.
+    // Elements that became zero are dropped.
     let scaled: Vec<(u32, f32)> = scaled.filter(|(_, value)| *value != 0.0).collect();
     if scaled.iter().any(|(_, value)| value.is_infinite()) {
         return Err(super::out_of_range("overflow"));

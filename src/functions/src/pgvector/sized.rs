@@ -1,5 +1,5 @@
-//! Functions of text whose result may be far longer than what they are given: they are refused past PostgreSQL's longest value,
-//! and reserve memory before they allocate.
+//! Guards text functions whose result can be far longer than their arguments. They reject a result above PostgreSQL's maximum
+//! value size, and reserve memory before they allocate.
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::cast;
@@ -16,10 +16,10 @@ use std::sync::Arc;
 /// The longest value, in bytes, as in PostgreSQL.
 pub(crate) const MAX_VALUE: usize = 0x3fff_ffff;
 
-/// The longest character of UTF-8, by which PostgreSQL reckons what padding takes.
+/// The maximum length of a UTF-8 character, which PostgreSQL uses to estimate the size of padding.
 const MAX_CHARACTER: usize = 4;
 
-/// What stands in the place of DataFusion's `repeat`, `lpad` and `rpad`, which allocate whatever they are asked for.
+/// Replacements for DataFusion's `repeat`, `lpad` and `rpad`, which allocate without a limit.
 pub fn all(memory: &Arc<MemoryBudget>) -> Vec<Arc<ScalarUDF>> {
     use datafusion::functions::{string, unicode};
     [string::repeat(), unicode::lpad(), unicode::rpad()]
@@ -49,7 +49,7 @@ impl Hash for Sized {
 }
 
 impl Sized {
-    /// Bytes of all results, at least; or the error of one that is too long.
+    /// A lower bound on the total bytes of the results. Fails if one result is too long.
     fn bytes(&self, args: &ScalarFunctionArgs) -> Result<usize> {
         let [text, count, ..] = args.args.as_slice() else { return Ok(0) };
         let constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
@@ -72,7 +72,7 @@ impl Sized {
             }
             total = total.saturating_add(least);
         }
-        // The offsets of a batch of texts are of 32 bits.
+        // A batch of texts has 32-bit offsets.
         if total > i32::MAX as usize {
             let error = Error::new(SqlState::OUT_OF_MEMORY, "out of memory")
                 .with_detail(format!("{} needs {total} bytes for {rows} rows.", self.inner.name()));

@@ -1,12 +1,12 @@
-//! Which part of a text each part of an expression matches, as PostgreSQL decides it: the whole is the longest or the shortest match
-//! at the first place that has one; then each part, from the left, takes as much or as little as it prefers.
+//! Assigns parts of a text to the parts of an expression by PostgreSQL's rules. The whole match is the longest or shortest at the
+//! first position that has one. Each part, from left to right, then takes as much or as little as its greediness prefers.
 
 use super::program::{Compiler, Looks, Program, Subject, Wanted};
 use super::syntax::{Greed, Node};
 use quiver_base::Result;
 use std::ops::RangeInclusive;
 
-/// What is known of a part: its greed, greed of both kinds within it, groups and references in it.
+/// The properties of a part: its greediness, and whether it contains mixed greediness, groups or back references.
 type Flags = u8;
 const LONGER: Flags = 1;
 const SHORTER: Flags = 2;
@@ -15,31 +15,31 @@ const GROUPS: Flags = 8;
 const REFERENCES: Flags = 16;
 const GREED: Flags = LONGER | SHORTER;
 
-/// What a part hands up.
+/// The flags that a part propagates to its parent.
 fn up(flags: Flags) -> Flags {
     let mixed = if flags & GREED == GREED { MIXED } else { 0 };
     (flags & !GREED) | mixed
 }
 
-/// Of two parts in a row: the greed is that of the first that has one.
+/// The flags of two consecutive parts. The first part that has a greediness determines that of the pair.
 fn combined(a: Flags, b: Flags) -> Flags {
     let greed = if a & GREED == 0 { b & GREED } else { a & GREED };
     up(a | b) | greed
 }
 
-/// A part whose own parts matter.
+/// A subexpression, with the structure needed to divide a match among its own parts.
 #[derive(Debug)]
 pub(super) struct Part {
     flags: Flags,
     program: Program,
-    /// The group whose text it is.
+    /// The number of the group that captures this part.
     group: Option<usize>,
     kind: Kind,
 }
 
 #[derive(Debug)]
 enum Kind {
-    /// Nobody asks what is inside.
+    /// A part whose inner structure does not affect the result.
     Plain,
     Pair(Box<Part>, Box<Part>),
     Choice(Vec<Part>),
@@ -55,7 +55,7 @@ enum Kind {
     },
 }
 
-/// Where groups have matched, by number; 0 is the whole.
+/// The range that each group matched, by group number. Group 0 is the whole match.
 pub(super) type Spans = Vec<Option<(usize, usize)>>;
 
 /// An expression ready to be matched part by part.
@@ -77,13 +77,13 @@ impl Dissector {
         Subject::new(text, &self.looks)
     }
 
-    /// The first match from a place on.
+    /// Finds the first match at or after a position.
     pub(super) fn find(&self, subject: &Subject<'_>, mut from: usize) -> Result<Option<Spans>> {
         while let Some((earliest, latest)) = self.root.program.first(subject, from)? {
             if let Some(spans) = self.find_among(subject, earliest..=latest)? {
                 return Ok(Some(spans));
             }
-            // With references the text may have to match further on. PostgreSQL does not search again at the very end of the text.
+            // With back references, the match may start later. PostgreSQL does not search again at the very end of the text.
             from = latest + 1;
             if self.root.flags & REFERENCES == 0 || from >= subject.text.len() {
                 break;
@@ -92,7 +92,7 @@ impl Dissector {
         Ok(None)
     }
 
-    /// The first match that begins at one of these places.
+    /// Finds the first match that starts at one of these positions.
     fn find_among(&self, subject: &Subject<'_>, starts: RangeInclusive<usize>) -> Result<Option<Spans>> {
         let is_short = self.root.flags & SHORTER != 0;
         for start in starts {
@@ -150,7 +150,7 @@ fn sequence(nodes: &[&Node], compiler: &mut Compiler<'_>) -> Result<Part> {
             node => (*node, 1, Some(1), Greed::Own),
         };
         if max == Some(0) {
-            // Whatever it is stands there no time.
+            // An atom that is repeated zero times is dropped.
             let others: Vec<&Node> =
                 nodes.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, it)| *it).collect();
             return sequence(&others, compiler);
@@ -188,7 +188,7 @@ fn pair(left: Part, right: Part, nodes: &[&Node], compiler: &mut Compiler<'_>) -
     Ok(Part { flags, program: compiler.program(nodes)?, group: None, kind })
 }
 
-/// An atom with its quantifier; `node` is both.
+/// Builds the part for an atom with a quantifier. `node` is the atom together with its quantifier.
 fn quantified(
     node: &Node,
     atom: &Node,
@@ -210,7 +210,7 @@ fn quantified(
             let mut inner = part(inner, compiler)?;
             if let Some(number) = number {
                 if inner.group.is_some() {
-                    // Parentheses around parentheses: one part for each.
+                    // Directly nested groups each need their own part.
                     let (flags, program) = (inner.flags, compiler.program(&[atom])?);
                     inner = Part { flags, program, group: None, kind: Kind::Choice(vec![inner]) };
                 }
@@ -230,7 +230,7 @@ fn quantified(
         return plain(&[node], flags, compiler);
     }
     if min > 0 && inner.flags & REFERENCES == 0 {
-        // Only what the last time matches is asked for: all times before are one part.
+        // Only the last repetition is captured, so all earlier repetitions form one part.
         let before = Node::Repeat {
             inner: Box::new(atom.clone()),
             min: min - 1,
@@ -246,7 +246,7 @@ fn quantified(
 }
 
 impl Part {
-    /// Forgets what its groups have matched.
+    /// Clears the captures of the groups in this part.
     fn forget(&self, spans: &mut Spans) {
         if let Some(group) = self.group {
             spans[group] = None;
@@ -266,7 +266,7 @@ impl Part {
         self.flags & SHORTER != 0
     }
 
-    /// Divides a text that the part matches, as far as can be told without references, among its parts.
+    /// Divides a range of text among the subparts. The part is known to match the range, apart from its back references.
     fn dissect(&self, subject: &Subject<'_>, from: usize, to: usize, spans: &mut Spans) -> Result<bool> {
         subject.count(1)?;
         let found = match &self.kind {
@@ -301,7 +301,7 @@ impl Part {
     }
 }
 
-/// Whether a text is another some times over.
+/// Whether `all` consists of `one` repeated between `min` and `max` times.
 fn is_repeated(one: &[char], all: &[char], min: u32, max: Option<u32>) -> bool {
     if one.is_empty() {
         return all.is_empty();
@@ -341,7 +341,7 @@ fn pair_spans(
     }
 }
 
-/// A part that stands some times in a row.
+/// Matches the repetitions of a quantified part.
 struct Times<'a, 's> {
     inner: &'a Part,
     subject: &'a Subject<'s>,
@@ -351,7 +351,7 @@ struct Times<'a, 's> {
 }
 
 impl Times<'_, '_> {
-    /// Finds where each time ends. Empty ones count only where the least number needs them.
+    /// Finds where each repetition ends. Empty repetitions are allowed only where needed to reach the minimum count.
     fn find(&mut self, from: usize, spans: &mut Spans) -> Result<bool> {
         if self.min == 0 && from == self.end {
             // A greedy part matches the empty text once if it can, which sets its groups.
@@ -367,13 +367,13 @@ impl Times<'_, '_> {
         let is_short = self.inner.prefers_short();
         let mut ends = vec![from];
         let mut verified = 0;
-        // Of the time that is looked for: the place it may not end before, and that it may not end past.
+        // The earliest and the latest position at which the current repetition may end.
         let (mut least, mut limit) = (self.least(&ends, is_short), self.end);
         loop {
             let start = ends[ends.len() - 1];
             let time = ends.len();
             if is_short && time >= most {
-                // The last one allowed reaches to the end.
+                // The last permitted repetition must reach the end.
                 least = self.end;
             }
             let wanted = if is_short { Wanted::Shortest(least) } else { Wanted::Longest };
@@ -392,12 +392,12 @@ impl Times<'_, '_> {
                 if end == self.end && time >= self.min {
                     match self.verify(&ends, &mut verified, spans)? {
                         None => return Ok(true),
-                        // What follows the time that does not match is looked for anew.
+                        // Discard the repetitions after the one that failed, and search for them again.
                         Some(failed) => ends.truncate(failed + 1),
                     }
                 }
             }
-            // Back to a time that can end elsewhere.
+            // Backtrack to a repetition that can end elsewhere.
             loop {
                 let time = ends.len() - 1;
                 if time == 0 {
@@ -421,14 +421,14 @@ impl Times<'_, '_> {
         }
     }
 
-    /// Where a time that prefers to be short ends at the earliest: after a character, unless an empty one is needed.
+    /// The earliest end of a non-greedy repetition: after one character, unless an empty repetition is needed.
     fn least(&self, ends: &[usize], is_short: bool) -> usize {
         let (time, start) = (ends.len(), ends[ends.len() - 1]);
         let may_be_empty = time < self.min && self.min - time >= self.end - start;
         if is_short && !may_be_empty && start < self.end { start + 1 } else { start }
     }
 
-    /// The first time whose parts do not match after all.
+    /// Dissects the unverified repetitions, and returns the first that fails to match.
     fn verify(&self, ends: &[usize], verified: &mut usize, spans: &mut Spans) -> Result<Option<usize>> {
         for time in *verified + 1..ends.len() {
             self.inner.forget(spans);

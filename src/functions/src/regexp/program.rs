@@ -1,5 +1,5 @@
-//! A tree as instructions, and a walk over text in all their ways at once: where the longest and the shortest match from a place
-//! ends. References to groups are taken for whatever those groups match; who needs the text itself looks afterwards.
+//! Compiles an expression to an NFA and simulates it, to find where the longest or shortest match from a position ends. A back
+//! reference is approximated by its group's pattern, so the caller must compare the captured text afterwards.
 
 use super::classes::{contains, is_word};
 use super::syntax::{Anchor, Node, TOO_BIG, invalid};
@@ -7,20 +7,20 @@ use quiver_base::{Error, Result, SqlState, check_interrupts};
 use regex_syntax::hir::ClassUnicode;
 use std::cell::{Cell, RefCell};
 
-/// The most instructions of one expression, all its parts together.
+/// The maximum number of instructions for one expression, over all its parts.
 const SIZE_MAX: usize = 400_000;
-/// How many instructions may be looked at for one text: some seconds.
+/// The maximum number of steps for one text, which take a few seconds.
 const STEPS_MAX: u64 = 1_000_000_000;
-/// After so many it is asked whether the statement is to stop.
+/// The number of steps between checks for cancellation.
 const STEPS_AT_ONCE: u64 = 1 << 16;
 
 #[derive(Clone, Debug)]
 enum Step {
     Class(usize),
     Anchor(Anchor),
-    /// Whether the constraint of that number holds.
+    /// Continues only if the lookaround constraint with this number holds.
     Look(usize),
-    /// On at both.
+    /// Continues at both instructions.
     Split(usize, usize),
     Jump(usize),
     End,
@@ -33,7 +33,7 @@ pub(super) struct Program {
     classes: Vec<Characters>,
 }
 
-/// A class, with a bit for each character of ASCII that it has.
+/// A character class, with a bitmap of its ASCII characters.
 #[derive(Clone, Debug)]
 struct Characters {
     ascii: u128,
@@ -52,7 +52,7 @@ impl Characters {
     }
 }
 
-/// What constraints look for; programs name them by number.
+/// The programs of the lookaround constraints, which instructions refer to by number.
 #[derive(Debug, Default)]
 pub(super) struct Looks(pub(super) Vec<LookProgram>);
 
@@ -63,7 +63,7 @@ pub(super) struct LookProgram {
     pub(super) program: Program,
 }
 
-/// Notes what each group matches, by its number.
+/// Records the subexpression of each group, by group number.
 pub(super) fn note_groups<'a>(node: &'a Node, groups: &mut [Option<&'a Node>]) {
     match node {
         Node::Group { number, inner } => {
@@ -80,10 +80,10 @@ pub(super) fn note_groups<'a>(node: &'a Node, groups: &mut [Option<&'a Node>]) {
     }
 }
 
-/// Makes programs of parts of one expression.
+/// Compiles the parts of one expression into programs.
 #[derive(Debug)]
 pub(super) struct Compiler<'a> {
-    /// What each group matches.
+    /// The subexpression of each group.
     groups: Vec<Option<&'a Node>>,
     pub(super) looks: Looks,
     size: usize,
@@ -96,7 +96,7 @@ impl<'a> Compiler<'a> {
         Compiler { groups: known, looks: Looks::default(), size: 0 }
     }
 
-    /// 2201B for one that is too large.
+    /// Compiles a sequence of nodes. Fails with 2201B if the expression is too large.
     pub(super) fn program(&mut self, nodes: &[&Node]) -> Result<Program> {
         let mut program = Program { steps: Vec::new(), classes: Vec::new() };
         nodes.iter().try_for_each(|node| self.add(node, &mut program))?;
@@ -181,15 +181,15 @@ impl<'a> Compiler<'a> {
     }
 }
 
-/// A text that is searched, with what is known of its places.
+/// The text being searched, with cached results of the constraints at its positions.
 #[derive(Debug)]
 pub(super) struct Subject<'a> {
     pub(super) text: &'a [char],
     looks: &'a Looks,
-    /// Of each constraint and place: 0 if nobody has looked, 1 if it matches there, 2 if not.
+    /// For each constraint and position: 0 if not yet evaluated, 1 if its pattern matches there, 2 if not.
     known: RefCell<Vec<Vec<u8>>>,
     steps: Cell<u64>,
-    /// What past walks were on, to be used again.
+    /// The buffers of finished walks, kept for reuse.
     idle: RefCell<Vec<Ways>>,
 }
 
@@ -199,7 +199,7 @@ impl<'a> Subject<'a> {
         Subject { text, looks, known, steps: Cell::new(0), idle: RefCell::default() }
     }
 
-    /// 54001 for a text that takes too long.
+    /// Counts steps. Fails with 54001 if the text needs too many.
     pub(super) fn count(&self, steps: usize) -> Result<()> {
         let (before, after) = (self.steps.get(), self.steps.get() + steps as u64);
         self.steps.set(after);
@@ -242,7 +242,7 @@ impl<'a> Subject<'a> {
                 places[at] = if found { 1 } else { 2 };
                 found
             }
-            // One walk finds every place that a match ends at.
+            // One walk finds every position at which a match ends.
             _ => {
                 let mut ends = vec![2; self.text.len() + 1];
                 Walk::new(&look.program, self).every_end(self, &mut ends)?;
@@ -255,18 +255,18 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Which end of a match is asked for.
+/// Selects which end of a match to find.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wanted {
     Longest,
-    /// That is not before this place.
+    /// The shortest match that ends at or after this position.
     Shortest(usize),
 }
 
-/// The instructions that a walk is at.
+/// The active states of an NFA simulation.
 #[derive(Debug, Default)]
 struct Ways {
-    /// In the order in which they were reached; only those that take a character.
+    /// The active instructions that consume a character, in the order in which they were reached.
     now: Vec<usize>,
     next: Vec<usize>,
     /// For each instruction the last round in which it was reached.
@@ -296,7 +296,7 @@ impl<'p> Walk<'p> {
         subject.idle.borrow_mut().push(self.ways);
     }
 
-    /// Reaches an instruction and all that follow without a character, into `next`.
+    /// Adds to `next` an instruction and all those reachable from it without consuming a character.
     fn reach(&mut self, step: usize, subject: &Subject<'_>, at: usize) -> Result<()> {
         self.ways.stack.push(step);
         while let Some(step) = self.ways.stack.pop() {
@@ -322,7 +322,7 @@ impl<'p> Walk<'p> {
         self.ways.ended = false;
     }
 
-    /// Takes the character at a place.
+    /// Consumes the character at a position.
     fn advance(&mut self, subject: &Subject<'_>, at: usize) -> Result<()> {
         std::mem::swap(&mut self.ways.now, &mut self.ways.next);
         self.ways.next.clear();
@@ -383,7 +383,7 @@ impl<'p> Walk<'p> {
 }
 
 impl Program {
-    /// Where a match from a place on ends, not past `to`.
+    /// Finds the end of a match that starts at `from` and ends no later than `to`.
     pub(super) fn end(
         &self,
         subject: &Subject<'_>,
@@ -397,12 +397,12 @@ impl Program {
         end
     }
 
-    /// Whether it matches all between two places.
+    /// Whether the program matches exactly the text between two positions.
     pub(super) fn spans(&self, subject: &Subject<'_>, from: usize, to: usize) -> Result<bool> {
         Ok(self.end(subject, from, to, Wanted::Longest)? == Some(to))
     }
 
-    /// The places between which the first match begins, if there is one.
+    /// The earliest and the latest position at which the first match can start, if there is a match.
     pub(super) fn first(&self, subject: &Subject<'_>, from: usize) -> Result<Option<(usize, usize)>> {
         let mut walk = Walk::new(self, subject);
         walk.begin_round();
@@ -411,7 +411,7 @@ impl Program {
             if walk.ways.ended {
                 return Ok(Some((earliest, at)));
             }
-            // Nothing that began before is still on its way.
+            // No attempt that started earlier is still active.
             if walk.ways.next.is_empty() {
                 earliest = at;
             }

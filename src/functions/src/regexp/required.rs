@@ -5,12 +5,12 @@ use super::syntax::Node;
 
 /// The most alternatives that are kept for one part of an expression.
 const TEXTS_MAX: usize = 64;
-/// A class with more letters, apart from their case, stands for any character.
+/// A class with more letters than this, ignoring case, is treated as any character.
 const LETTERS_MAX: usize = 4;
 /// A longer literal is divided, so that it is not copied again for each character.
 const TEXT_BYTES_MAX: usize = 64;
 
-/// Texts of which one is present.
+/// Texts of which a match contains at least one.
 type Alternatives = Vec<String>;
 
 impl Regex {
@@ -28,7 +28,7 @@ fn required(node: &Node) -> Vec<Alternatives> {
     found
 }
 
-/// All texts that a node matches, if they are few. Otherwise appends what its matches contain.
+/// Returns all texts that a node matches, if there are few. Otherwise appends to `found` the texts that its matches must contain.
 fn matched(node: &Node, found: &mut Vec<Alternatives>) -> Option<Alternatives> {
     match node {
         Node::Class(class) => {

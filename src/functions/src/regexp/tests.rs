@@ -1,4 +1,4 @@
-//! What PostgreSQL 16 answers, and that the two ways of matching agree.
+//! Checks regular expressions against the results of PostgreSQL 16, and checks that the two matchers agree.
 #![allow(clippy::unwrap_used)] // tests
 
 use super::*;
@@ -111,14 +111,14 @@ fn what_is_wrong_is_said_in_postgresqls_words() {
 fn a_text_that_takes_too_long_is_an_error() {
     let regex = Regex::new(r"^(a*)*(a*)*\1\2b$", "").unwrap();
     let text = "a".repeat(3_000) + "c" + "b";
-    // Either there is an answer, or it is said that there is none.
+    // The search either finishes or reports that it is too complex.
     if let Err(error) = regex.is_match(&text) {
         assert_eq!(error.state(), quiver_base::SqlState::STATEMENT_TOO_COMPLEX);
     }
 }
 
 proptest! {
-    /// Where the linear engine is trusted to divide a text, the parts are those that the slow way finds.
+    /// Where the linear engine is trusted to find the groups, it finds the same ones as the dissector.
     #[test]
     fn both_ways_agree(pattern in "(\\(?(a|b|[ab]|c|\\.)(\\*|\\+|\\?|\\*\\?|\\{1,2\\})?\\)?(\\||\\^|\\$)?){1,5}", text in "[abc]{0,8}") {
         if let Ok(regex) = Regex::new(&pattern, "") {

@@ -1,21 +1,21 @@
-//! An expression for the linear engine, and whether that engine divides a text as PostgreSQL does: it takes the first way that matches
-//! where PostgreSQL takes the longest. The two agree where there is one way only.
+//! Translates an expression for the linear-time engine, and decides whether that engine finds the same match as PostgreSQL. The
+//! engine takes the first alternative that matches and PostgreSQL the longest, so they agree if there is only one way to match.
 
 use super::syntax::{Anchor, Greed, Node};
 use regex_syntax::hir::{Class, ClassUnicode, Hir, Look, Repetition};
 
-/// Where an engine's answer whether there is a match is right.
+/// The texts for which the linear engine decides correctly whether there is a match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
-    /// In every text.
+    /// All texts.
     All,
-    /// In texts of ASCII: it takes other characters for letters than PostgreSQL does.
+    /// ASCII texts only, because the engine and PostgreSQL disagree on which other characters are letters.
     Ascii,
-    /// Nowhere for certain; where it finds nothing, there is nothing.
+    /// No texts. The engine may report false matches, but it misses none.
     None,
 }
 
-/// How far the engine can tell by itself.
+/// Returns the scope in which the engine needs no further check.
 pub(super) fn scope(node: &Node) -> Scope {
     match node {
         Node::Class(_) => Scope::All,
@@ -27,7 +27,7 @@ pub(super) fn scope(node: &Node) -> Scope {
     }
 }
 
-/// The expression as the engine has it; without what it does not have, and without the ends of words unless `has_words`.
+/// Translates an expression for the engine. Unsupported constructs are left out, as are word boundaries unless `has_words`.
 pub(super) fn engine_form(node: &Node, has_words: bool, groups: &[Option<&Node>]) -> Hir {
     let inside = |node: &Node| engine_form(node, has_words, groups);
     match node {
@@ -62,12 +62,12 @@ pub(super) fn engine_form(node: &Node, has_words: bool, groups: &[Option<&Node>]
     }
 }
 
-/// Whether the first way that matches is the one that PostgreSQL takes, groups and all.
+/// Whether the engine's first match, including its groups, is the one that PostgreSQL chooses.
 pub(super) fn agrees(tree: &Node) -> bool {
     matches!(choices(tree), Some(0 | 1)) || is_decided(tree, &ClassUnicode::empty())
 }
 
-/// How many quantifiers may take more or less; `None` if there are other choices too.
+/// Counts the quantifiers with a variable count. Returns `None` if the expression has other choices too.
 fn choices(node: &Node) -> Option<usize> {
     match node {
         Node::Class(_) | Node::Anchor(_) => Some(0),
@@ -90,7 +90,7 @@ fn has_groups(node: &Node) -> bool {
     }
 }
 
-/// Whether some groups may match nothing while the node does match.
+/// Whether the node can match while some of its groups do not take part.
 fn has_optional_groups(node: &Node) -> bool {
     match node {
         Node::Group { inner, .. } => has_optional_groups(inner),
@@ -101,7 +101,7 @@ fn has_optional_groups(node: &Node) -> bool {
     }
 }
 
-/// The characters that a match may begin with, and whether it may have none.
+/// The characters that a match can begin with, and whether it can be empty.
 fn first(node: &Node) -> (ClassUnicode, bool) {
     match node {
         Node::Class(class) => (class.clone(), false),
@@ -142,7 +142,8 @@ fn are_apart(a: &ClassUnicode, b: &ClassUnicode) -> bool {
     both.ranges().is_empty()
 }
 
-/// Whether the next character always says how to go on, where `after` may follow, and all that may go on does.
+/// Whether the next character always determines how matching continues, and all variable quantifiers are greedy. `after` holds
+/// the characters that can follow the node.
 fn is_decided(node: &Node, after: &ClassUnicode) -> bool {
     match node {
         Node::Class(_) | Node::Anchor(_) => true,
@@ -176,7 +177,7 @@ fn is_decided(node: &Node, after: &ClassUnicode) -> bool {
     }
 }
 
-/// The characters of an expression that is `^`, characters, and perhaps `$`: these, and whether the `$` is there.
+/// For an expression made of `^`, literal characters and an optional `$`, returns the literal and whether the `$` is present.
 pub(super) fn plain_text(tree: &Node) -> Option<(String, bool)> {
     fn flat<'a>(node: &'a Node, out: &mut Vec<&'a Node>) {
         match node {

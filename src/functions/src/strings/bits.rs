@@ -28,7 +28,7 @@ fn read(array: &BinaryArray, row: usize) -> Result<Option<BitsRef<'_>>> {
     array.is_valid(row).then(|| BitsRef::read(array.value(row))).transpose()
 }
 
-/// Integer arguments after the bit strings, of one row; `None` if one is NULL.
+/// The integer arguments that follow the bit strings, starting at index `from`.
 fn integers(args: &Args<'_>, from: usize) -> Result<Vec<Int64Array>> {
     (from..args.count()).map(|index| args.int8(index)).collect()
 }
@@ -66,7 +66,7 @@ fn strings(values: Vec<Option<Vec<u8>>>) -> ArrayRef {
     Arc::new(out.finish())
 }
 
-/// The bits at some places of others.
+/// Builds a bit string of `length` bits, calling `bit` for each position.
 fn picked(length: u32, bit: impl Fn(u32) -> bool) -> Vec<u8> {
     let mut packed = vec![0_u8; quiver_base::bits::byte_count(length)];
     for at in (0..length).filter(|at| bit(*at)) {
@@ -75,7 +75,7 @@ fn picked(length: u32, bit: impl Fn(u32) -> bool) -> Vec<u8> {
     encode(length, &packed)
 }
 
-/// `& | #`: both of one length.
+/// Applies `&`, `|` or `#` to two bit strings, which must have the same length.
 pub(crate) fn combine(name: &str, a: BitsRef<'_>, b: BitsRef<'_>, of: fn(u8, u8) -> u8) -> Result<Vec<u8>> {
     if a.len() != b.len() {
         return Err(Error::new(
@@ -87,7 +87,7 @@ pub(crate) fn combine(name: &str, a: BitsRef<'_>, b: BitsRef<'_>, of: fn(u8, u8)
     Ok(encode(a.len(), &packed))
 }
 
-/// Moved to the left, or to the right by a negative count; zeros come in.
+/// Shifts left, or right for a negative count, filling with zeros.
 fn shifted(bits: BitsRef<'_>, left: i64) -> Vec<u8> {
     picked(bits.len(), |at| u32::try_from(i64::from(at) + left).is_ok_and(|at| bits.bit(at)))
 }
@@ -105,7 +105,7 @@ fn negative_length() -> Error {
     Error::new(SqlState::SUBSTRING_ERROR, "negative substring length not allowed")
 }
 
-/// From a place counted from 1, a number of bits or all that follow.
+/// Returns `count` bits, or all remaining bits, from a 1-based position.
 fn substring(bits: BitsRef<'_>, start: i64, count: Option<i64>) -> Result<Vec<u8>> {
     let end = match count {
         Some(count) if count < 0 => return Err(negative_length()),
@@ -132,7 +132,7 @@ fn overlay(bits: BitsRef<'_>, new: BitsRef<'_>, numbers: &[i64]) -> Result<Vec<u
     joined(BitsRef::read(&front)?, BitsRef::read(&after)?)
 }
 
-/// Where the second is found in the first, from 1; 0 if nowhere.
+/// The 1-based position of `wanted` in `bits`, or 0 if it does not occur.
 fn position(bits: BitsRef<'_>, wanted: BitsRef<'_>) -> i32 {
     if bits.is_empty() || wanted.len() > bits.len() {
         return 0;
@@ -159,7 +159,7 @@ fn set_bit(bits: BitsRef<'_>, numbers: &[i64]) -> Result<Vec<u8>> {
     Ok(picked(bits.len(), |at| if at == changed { new } else { bits.bit(at) }))
 }
 
-/// What the C library's memcmp gives, then one for lengths.
+/// Compares the bytes as C's `memcmp` does. If they are equal, compares the lengths.
 fn difference(a: BitsRef<'_>, b: BitsRef<'_>) -> i32 {
     let unequal = a.bytes().iter().zip(b.bytes()).find(|(a, b)| a != b);
     unequal.map_or(a.len().cmp(&b.len()) as i32, |(a, b)| i32::from(*a) - i32::from(*b))
@@ -181,7 +181,7 @@ fn int_function(
     })
 }
 
-/// Whether a comparison is true of an order.
+/// Whether a comparison operator is true for an ordering.
 type Holds = fn(Ordering) -> bool;
 
 fn comparison(name: &str, holds: Holds) -> Function {
@@ -191,7 +191,7 @@ fn comparison(name: &str, holds: Holds) -> Function {
     })
 }
 
-/// Functions whose names text or bytea has too, and those that only bit strings have.
+/// The functions of bit strings, including those that share a name with a text or bytea function.
 pub(crate) fn functions() -> Vec<Function> {
     let mut all = vec![
         string_function("bitand", |args| two(args, |a, b, _| combine("AND", a, b, |a, b| a & b))),

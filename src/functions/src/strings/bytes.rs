@@ -1,5 +1,5 @@
-//! Functions of `bytea` that text has under the same names, and those of single bytes. The pass that types a plan puts
-//! `bytea_…` where the first argument is one.
+//! Functions of `bytea`: those that share a name with a text function, and those on single bytes. When a plan is typed, a call
+//! whose first argument is `bytea` is mapped to the `bytea_…` variant.
 
 use crate::{Args, Function};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, BooleanArray, Int32Array};
@@ -38,7 +38,7 @@ pub(crate) fn functions() -> Vec<Function> {
     ]
 }
 
-/// A value of each row of the first argument; NULL gives NULL.
+/// Maps each value of the first argument to new bytes. NULL gives NULL.
 fn bytes_of(args: &Args<'_>, change: impl Fn(usize, &[u8]) -> Result<Option<Vec<u8>>>) -> Result<ArrayRef> {
     let values = args.array(0).as_binary::<i32>();
     let mut out = BinaryBuilder::new();
@@ -51,7 +51,7 @@ fn bytes_of(args: &Args<'_>, change: impl Fn(usize, &[u8]) -> Result<Option<Vec<
     Ok(Arc::new(out.finish()))
 }
 
-/// From a place that counts from 1 and may lie before the first byte, so many bytes.
+/// Returns a number of bytes from a 1-based position, which may lie before the first byte.
 fn substring(args: &Args<'_>) -> Result<ArrayRef> {
     let starts = args.int8(1)?;
     let counts = if args.count() > 2 { Some(args.int8(2)?) } else { None };
@@ -103,7 +103,7 @@ fn position(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(found.collect::<Int32Array>()))
 }
 
-/// The place of a byte; 2202E.
+/// Checks the index of a byte. Fails with 2202E if it is out of range.
 fn place(values: &BinaryArray, row: usize, at: i64) -> Result<usize> {
     let length = values.value(row).len();
     usize::try_from(at).ok().filter(|at| *at < length).ok_or_else(|| {
@@ -140,7 +140,7 @@ fn set_byte(args: &Args<'_>) -> Result<ArrayRef> {
     })
 }
 
-/// The places of the first argument from a place on, as many as the second has or the fourth says, replaced.
+/// `overlay`: replaces bytes from a position on. The fourth argument gives their number, by default the length of the second.
 fn overlay(args: &Args<'_>) -> Result<ArrayRef> {
     let news = args.cast(1, &SqlType::Bytea)?;
     let news = news.as_binary::<i32>();
@@ -162,7 +162,7 @@ fn overlay(args: &Args<'_>) -> Result<ArrayRef> {
     })
 }
 
-/// The place of a bit, as a byte and a bit of it; 2202E.
+/// Splits a bit index into a byte index and a bit within that byte. Fails with 2202E if it is out of range.
 fn bit_place(value: &[u8], at: i64) -> Result<(usize, usize)> {
     let bits = i64::try_from(value.len()).unwrap_or(i64::MAX).saturating_mul(8);
     let place = usize::try_from(at).ok().filter(|_| at < bits).ok_or_else(|| {
@@ -213,7 +213,7 @@ fn like(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(matched.collect::<Result<BooleanArray>>()?))
 }
 
-/// Goes back to the last `%` where the rest does not match.
+/// Matches a LIKE pattern, backtracking to the last `%` on a mismatch.
 fn matches_pattern(value: &[u8], pattern: &[u8]) -> Result<bool> {
     let (mut at, mut step, mut back) = (0, 0, None);
     while at < value.len() {
@@ -246,7 +246,7 @@ fn ends_with_escape() -> Error {
     Error::new(SqlState::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character")
 }
 
-/// The pattern with the backslash as its escape byte.
+/// Rewrites a pattern to use the backslash as its escape byte.
 fn like_escape(args: &Args<'_>) -> Result<ArrayRef> {
     let escapes = args.cast(1, &SqlType::Bytea)?;
     let escapes = escapes.as_binary::<i32>();

@@ -20,7 +20,7 @@ pub(crate) fn functions() -> Vec<Function> {
     ]
 }
 
-/// 22023 for an unknown name; 42883 for an encoding that there is no way to UTF-8 from.
+/// Looks up an encoding. Fails with 22023 for an unknown name, or with 42883 if it has no conversion to UTF-8.
 fn encoding(name: &str, end: &str) -> Result<&'static Encoding> {
     let encoding = Encoding::named(name).ok_or_else(|| {
         Error::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid {end} encoding name \"{name}\""))

@@ -1,4 +1,4 @@
-//! Identifiers as SQL spells them: quoted where they have to be, and a qualified name taken apart.
+//! Quotes SQL identifiers and parses qualified names.
 
 use crate::Function;
 use arrow::array::{Array, ListBuilder, StringBuilder};
@@ -6,7 +6,7 @@ use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
-/// An identifier, quoted if it has to be: in other than small letters, or a word that is no plain name.
+/// Quotes an identifier if necessary, for example if it has upper-case letters or is a reserved word.
 pub fn quote_ident(name: &str) -> String {
     let plain = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
@@ -14,7 +14,7 @@ pub fn quote_ident(name: &str) -> String {
     if plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
-/// `parse_ident(text, strict)`: without `strict`, what follows the name is let pass.
+/// `parse_ident(text, strict)`. Without `strict`, any text after the name is ignored.
 pub(crate) fn parse_ident() -> Function {
     let list = SqlType::Array(Box::new(SqlType::Text));
     Function::new("parse_ident", Volatility::Immutable, list, |args| {
@@ -76,7 +76,7 @@ fn parts(text: &str, strict: bool) -> Result<Vec<String>> {
     }
 }
 
-/// What is before the closing quote, and what is after it; a doubled quote is one.
+/// Splits a text at the closing quote. A doubled quote stands for one quote character.
 fn unquoted(text: &str) -> Option<(String, &str)> {
     let mut part = String::new();
     let mut rest = text;

@@ -1,4 +1,4 @@
-//! Patterns of LIKE and SIMILAR TO brought to what the engine knows: the backslash as escape, regular expressions.
+//! Rewrites LIKE patterns to use the backslash as their escape character, and SIMILAR TO patterns as regular expressions.
 
 use crate::{Args, Function};
 use arrow::array::{Array, ArrayRef, StringBuilder};
@@ -13,7 +13,8 @@ pub(crate) fn unchecked_like_escape() -> Function {
     })
 }
 
-/// The same for a pattern that is matched: 22025 if it ends with its escape character, which the engine would take for itself.
+/// `like_escape` for a pattern that will be matched. Fails with 22025 if the pattern ends with its escape character, which
+/// DataFusion would treat as a literal.
 pub fn like_escape() -> Function {
     Function::new("like_pattern", Volatility::Immutable, SqlType::Text, |args| patterns(args, whole_pattern))
 }
@@ -84,7 +85,8 @@ pub(crate) fn marked_expression(pattern: &str, escape: &str) -> Result<String> {
     regular_expression(pattern, one_character(escape)?)
 }
 
-/// What PostgreSQL makes of a pattern: the whole text matches it, parentheses capture nothing, and between two marks is a group.
+/// Translates a pattern as PostgreSQL does: it must match the whole text, parentheses do not capture, and the part between two
+/// markers becomes a group.
 fn regular_expression(pattern: &str, escape: Option<char>) -> Result<String> {
     let mut out = String::from("^(?:");
     let mut characters = pattern.chars();

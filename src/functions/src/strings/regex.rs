@@ -13,12 +13,12 @@ use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
-/// 2201B for a regular expression that is none.
+/// Fails with 2201B if the pattern is not a valid regular expression.
 pub fn check_pattern(pattern: &str) -> Result<()> {
     compiled(pattern, "").map(|_| ())
 }
 
-/// The text that a regular expression matches at the beginning of others, and whether it matches nothing more.
+/// For a pattern that is an anchored literal, returns the literal and whether it must be the whole text.
 pub fn plain_pattern(pattern: &str) -> Option<(String, bool)> {
     compiled(pattern, "").ok()?.plain_text()
 }
@@ -50,7 +50,7 @@ pub(crate) fn functions() -> Vec<Function> {
     ]
 }
 
-/// `~` and its kin as functions.
+/// The function for `~` or a related operator.
 pub fn regex_operator(operator: &'static str) -> Function {
     let name = match operator {
         "~" => "textregexeq",
@@ -71,7 +71,7 @@ pub fn regex_operator(operator: &'static str) -> Function {
         .made_by(Recipe::Regex(Symbol(operator)))
 }
 
-/// `left ~ right` and its kin: each text with its pattern, or with the only one.
+/// Evaluates `left ~ right` or a related operator. `right` holds a pattern for each row, or one pattern for all rows.
 pub(crate) fn matches(left: &ArrayRef, right: &ArrayRef, operator: &str) -> Result<BooleanArray> {
     matches_of(left.as_string::<i32>(), right.as_string::<i32>(), operator)
 }
@@ -93,7 +93,7 @@ fn matches_of(texts: &StringArray, patterns: &StringArray, operator: &str) -> Re
     Ok(out.finish())
 }
 
-/// The last expression that was used: most columns have one.
+/// Caches the last expression used, because all rows usually have the same one.
 #[derive(Default)]
 struct Last(Option<(String, String, Arc<Regex>)>);
 
@@ -111,7 +111,7 @@ impl Last {
     }
 }
 
-/// A row whose arguments all have a value.
+/// A row in which no argument is NULL.
 struct Row<'a> {
     at: usize,
     text: &'a str,
@@ -131,13 +131,13 @@ impl<'a> Row<'a> {
         Some(&self.text[start..end])
     }
 
-    /// What a match shows: its groups, or all of it where there are none.
+    /// The texts that a match returns: its groups, or the whole match if there are no groups.
     fn shown(&self, spans: &Spans) -> Vec<Option<&'a str>> {
         let first = usize::from(self.regex.groups() > 0);
         (first..=self.regex.groups()).map(|group| self.part(spans, group)).collect()
     }
 
-    /// The `nth` match from a character on.
+    /// Finds the `nth` match from the character position `start`.
     fn nth(&self, start: usize, nth: usize) -> Result<Option<Spans>> {
         let Some(from) = place_of(self.text, start) else { return Ok(None) };
         let (mut count, mut found) = (0, None);
@@ -152,8 +152,8 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Calls `value` with each row; `None` for one with a NULL. `of_one` is the name of a function of one match, which does not know
-/// the option of all.
+/// Calls `value` for each row, with `None` if an argument is NULL. `of_one` is the name of the function if it returns a single
+/// match and therefore rejects the flag `g`.
 fn each_row(
     args: &Args<'_>,
     flags_at: usize,
@@ -198,7 +198,7 @@ fn each_numbered_row(
     Ok(())
 }
 
-/// 22023.
+/// The error for a function that does not support the flag `g` (22023).
 fn not_global(name: &str) -> Error {
     let message = format!("{name}() does not support the \"global\" option");
     let error = Error::new(SqlState::INVALID_PARAMETER_VALUE, message);
@@ -208,7 +208,7 @@ fn not_global(name: &str) -> Error {
     }
 }
 
-/// A parameter that is a number. Where it is left out it has its least value.
+/// An integer parameter, which defaults to its minimum value.
 struct Number {
     name: &'static str,
     at: usize,
@@ -235,7 +235,7 @@ impl Number {
     }
 }
 
-/// Where the `start`-th character is; `None` past the end of the text.
+/// The byte offset of the `start`-th character, or `None` past the end of the text.
 fn place_of(text: &str, start: usize) -> Option<usize> {
     text.char_indices().map(|(at, _)| at).chain([text.len()]).nth(start - 1)
 }
@@ -255,7 +255,7 @@ fn replace(args: &Args<'_>) -> Result<ArrayRef> {
             return Ok(());
         };
         let start = if by_number { row.numbers[0] } else { 1 };
-        // Which match is replaced; 0: every one.
+        // The number of the match to replace, or 0 for all matches.
         let nth = match by_number && args.count() > 4 {
             true => row.numbers[1],
             false => usize::from(!row.is_global()),
@@ -299,7 +299,7 @@ fn replaced(row: &Row<'_>, new: &str, start: usize, nth: usize) -> Result<String
     Ok(out)
 }
 
-/// With `\1` and its kin for groups, `\&` for the whole match and `\\` for a backslash.
+/// Appends the replacement text, expanding `\1` and so on to groups, `\&` to the whole match and `\\` to a backslash.
 fn put_replacement(row: &Row<'_>, new: &str, spans: &Spans, out: &mut String) {
     let mut rest = new;
     while let Some(at) = rest.find('\\') {
@@ -360,7 +360,7 @@ fn all_matches(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// What is between the matches. One of nothing counts only within the text and not right after another.
+/// Returns the texts between the matches. An empty match is ignored at either end of the text and directly after another match.
 fn split(args: &Args<'_>) -> Result<ArrayRef> {
     let mut out = text_lists();
     each_row(args, 2, Some("regexp_split_to_array"), |row| {
@@ -454,7 +454,7 @@ fn substring(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// What the first parentheses match, all that matches if there are none.
+/// The text that the first group matches, or the whole match if there are no groups.
 fn first_part<'a>(text: &'a str, regex: &Regex) -> Result<Option<&'a str>> {
     let found = regex.first(text)?;
     let span = found.and_then(|spans| spans[usize::from(regex.groups() > 0)]);
@@ -472,7 +472,7 @@ fn substring_pattern(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// `substring(string FROM pattern FOR escape)`: what a pattern of SIMILAR TO marks by `escape"`, or all that it matches.
+/// `substring(string FROM pattern FOR escape)`: the part that a SIMILAR TO pattern marks with `escape"`, or the whole match.
 fn substring_similar(args: &Args<'_>) -> Result<ArrayRef> {
     let (texts, patterns, escapes) = (args.text(0)?, args.text(1)?, args.text(2)?);
     let (mut out, mut last) = (StringBuilder::new(), Last::default());

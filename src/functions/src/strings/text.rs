@@ -29,13 +29,13 @@ fn simple(name: &str, value: fn(&str) -> String) -> Function {
     })
 }
 
-/// A text as a literal.
+/// Quotes a text as a SQL literal.
 pub fn quote_literal(text: &str) -> String {
     let quoted = text.replace('\'', "''");
     if text.contains('\\') { format!("E'{}'", quoted.replace('\\', "\\\\")) } else { format!("'{quoted}'") }
 }
 
-/// Each character becomes one character, as the C library maps them: what would become several stays as it is.
+/// Upper case, one character for each character, as the C library maps them. A character that would expand is unchanged.
 fn upper(text: &str) -> String {
     if text.is_ascii() {
         return text.to_ascii_uppercase();
@@ -45,7 +45,7 @@ fn upper(text: &str) -> String {
         match (mapped.next(), mapped.next()) {
             (Some(only), None) => only,
             _ => match c {
-                // Greek letters with an iota below, whose capitals have it beside.
+                // Greek letters with an iota subscript, whose capitals have an iota adscript.
                 '\u{1f80}'..='\u{1faf}' => char::from_u32(u32::from(c) | 8).unwrap_or(c),
                 '\u{1fb3}' => '\u{1fbc}',
                 '\u{1fc3}' => '\u{1fcc}',
@@ -274,7 +274,7 @@ fn split(args: &Args<'_>) -> Result<ArrayRef> {
             false => out.values().append_value(part),
         };
         if text.is_empty() {
-            // No parts, not one that is empty.
+            // An empty text has no parts, rather than one empty part.
         } else if separators.is_null(row) {
             text.chars().for_each(|c| push(c.encode_utf8(&mut [0; 4])));
         } else if separators.value(row).is_empty() {
@@ -321,7 +321,7 @@ fn array_to_string(args: &Args<'_>, style: &CastStyle) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// The characters from a place on, as many as the new text has or as is said, replaced.
+/// `overlay`: replaces characters from a position on. Their number defaults to the length of the new text.
 fn overlay(args: &Args<'_>) -> Result<ArrayRef> {
     let (texts, news, starts) = (args.text(0)?, args.text(1)?, args.int8(2)?);
     let counts = if args.count() > 3 { Some(args.int8(3)?) } else { None };

@@ -56,8 +56,8 @@ impl Argument<BinaryArray> {
         Query::decode(self.bytes(row))
     }
 
-    /// Makes something of a row's value, unless `last` has it already. Neighbouring rows mostly have the same query, whether it is a
-    /// constant or a column of a join.
+    /// Prepares a row's value, unless `last` already holds the result. Consecutive rows usually have the same query, whether it
+    /// is a constant or a column of a join.
     pub(super) fn prepared<'a, 'l, T>(
         &'a self,
         row: usize,

@@ -1,5 +1,5 @@
-//! Window functions over frames of RANGE with offsets, by PostgreSQL's arithmetic of every type, and over frames whose offsets are
-//! computed. A partition is computed at once: its rows come sorted, with their sort key and the offsets beside the arguments.
+//! Window functions over RANGE frames with offsets, using PostgreSQL's arithmetic for each type, and over frames with computed
+//! offsets. A whole partition is evaluated in one call. Its rows arrive sorted, with the sort key and offsets as extra arguments.
 
 use super::aggregation::{Aggregation, Movement, Pieces, RowFrame};
 use super::held_values::HeldValues;
@@ -51,30 +51,30 @@ pub enum Exclusion {
     Ties,
 }
 
-/// Which rows a function sees from a row.
+/// The definition of a window frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Frame {
     /// The frame's first row.
     pub start: Edge,
     /// The frame's last row.
     pub end: Edge,
-    /// The type of the sort key, of RANGE; `None` of ROWS.
+    /// The type of the sort key for a RANGE frame, or `None` for ROWS.
     pub key: Option<SqlType>,
-    /// ORDER BY … DESC.
+    /// Whether the window's order is descending.
     pub descending: bool,
-    /// Where rows without a sort key are.
+    /// Whether rows with a NULL sort key come first.
     pub nulls_first: bool,
-    /// Whose calendar intervals are added by.
+    /// The time zone whose calendar is used to add intervals.
     pub zone: Zone,
     /// Whether the edges count groups of peers instead of rows, in a frame without `key`.
     pub counts_groups: bool,
-    /// EXCLUDE.
+    /// The frame's EXCLUDE clause.
     pub exclusion: Option<Exclusion>,
-    /// How many of the last arguments are the sort keys that tell peers.
+    /// The number of trailing arguments that are the sort keys by which peers are identified.
     pub peer_keys: usize,
 }
 
-/// A window function over a frame; `None` of one that is the same over any.
+/// Wraps a window function to run over `frame`. Returns `None` if its result does not depend on the frame.
 pub fn framed(
     function: &WindowFunctionDefinition,
     frame: Frame,
@@ -108,13 +108,13 @@ pub enum OfFrame {
 /// A result of [`framed`]. Its arguments are its own, the condition of FILTER if it has one, and then those of the frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Framed {
-    /// The function.
+    /// The function that is evaluated over each frame.
     pub inner: OfFrame,
     /// Its frame.
     pub frame: Frame,
     /// How many arguments are the function's own.
     pub args: usize,
-    /// Whether the one after them says which rows count.
+    /// Whether the next argument after those is the FILTER condition.
     pub has_filter: bool,
     signature: Signature,
 }
@@ -273,7 +273,7 @@ impl Evaluator {
     }
 }
 
-/// The rows that each row's frame has.
+/// Computes the range of rows in each row's frame.
 fn ranges(frame: &Frame, args: &[ArrayRef], rows: usize) -> Result<Vec<Range<usize>>> {
     let Some(ty) = &frame.key else { return by_rows(frame, args, rows) };
     let (key, offsets) = args.split_first().ok_or_else(|| Error::internal("a frame has its sort key"))?;
@@ -326,7 +326,7 @@ fn ranges(frame: &Frame, args: &[ArrayRef], rows: usize) -> Result<Vec<Range<usi
             by_keys(frame, keys, |Float(key), at, up, to_low| {
                 let offset = offset(at).unwrap_or(0.0);
                 let moved = if up { key + offset } else { key - offset };
-                // Infinity less infinity is as far as there is.
+                // An infinite offset from the opposite infinity reaches all numbers.
                 Ok(Float(match moved.is_nan() && !key.is_nan() {
                     true if to_low => f64::NEG_INFINITY,
                     true => f64::INFINITY,
@@ -360,7 +360,7 @@ fn by_intervals(
         SqlType::Time(_) => {
             let keys =
                 key.as_primitive::<Time64MicrosecondType>().iter().map(|key| key.map(i128::from)).collect();
-            // Months and days are of no time of day.
+            // Months and days do not affect a time of day.
             by_keys(frame, keys, |key: i128, at, up, _| {
                 Ok(key + signed(up, offset(at).nanoseconds.into()) / 1_000)
             })
@@ -438,8 +438,8 @@ fn by_rows(frame: &Frame, args: &[ArrayRef], rows: usize) -> Result<Vec<Range<us
     Ok((0..rows).map(range).collect())
 }
 
-/// Frames of RANGE: `moved` gives a key with the offset of that number added or taken away; the last argument says whether what
-/// cannot be computed is the least of all or the greatest.
+/// Computes RANGE frames. `moved` takes a key, the index of an offset, and whether to add or subtract that offset. Its last
+/// argument says whether an undefined result counts as the lowest value or the highest.
 fn by_keys<T: Clone + Ord>(
     frame: &Frame,
     keys: Vec<Option<T>>,
@@ -452,7 +452,7 @@ fn by_keys<T: Clone + Ord>(
         false => (0..rows - nulls, rows - nulls..rows),
     };
     let sorted = &keys[known.clone()];
-    // In the order of the rows.
+    // Compare in the window's sort direction.
     let order = |a: &Option<T>, b: &T| {
         let order = a.as_ref().cmp(&Some(b));
         if frame.descending { order.reverse() } else { order }
@@ -465,7 +465,7 @@ fn by_keys<T: Clone + Ord>(
     let mut out = Vec::with_capacity(rows);
     for key in &keys {
         let Some(key) = key else {
-            // Rows without a key are near each other only.
+            // A row with a NULL key is in range only of other such rows.
             let start = if frame.start == Edge::Unbounded { 0 } else { unknown.start };
             out.push(start..if frame.end == Edge::Unbounded { rows } else { unknown.end });
             continue;
@@ -486,7 +486,7 @@ fn by_keys<T: Clone + Ord>(
     Ok(out)
 }
 
-/// A double in PostgreSQL's order: NaN after all others, one zero.
+/// A double with PostgreSQL's ordering: NaN sorts last, and both zeros are equal.
 #[derive(Clone, Copy)]
 struct Float(f64);
 

@@ -16,7 +16,7 @@ use quiver_types::to_datafusion;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// An aggregate for windows; `ty` is what its result is, where it does not say it.
+/// Adapts an aggregate for windows. `ty` is the SQL type of its result, if the aggregate does not declare it.
 pub fn windowed(other: Arc<AggregateUDF>, ty: Option<SqlType>) -> Arc<AggregateUDF> {
     let signature = other.signature().clone();
     Arc::new(AggregateUDF::new_from_impl(Windowed { other, ty, signature, has_filter: false }))
@@ -185,7 +185,7 @@ impl AggregateCall {
         if let Some(counted) = Counted::of(name) {
             return Ok(Some(Box::new(counted)));
         }
-        // To subtract a float does not undo its addition: NaN would stay, and a large value would take the small ones with it.
+        // Subtracting a float does not undo its addition: a NaN would remain, and a large value would absorb small ones.
         if self.fields.iter().any(|field| field.data_type().is_floating())
             && !matches!(name, "count" | "min" | "max")
         {
@@ -235,7 +235,7 @@ impl Accumulator for Filtered {
     }
 }
 
-/// A frame of numbers in more batches is copied into one.
+/// A frame of numbers with more batches than this is concatenated into one batch.
 const BATCHES_MAX: usize = 8;
 
 /// Computes an aggregate that cannot take a row back from all rows of each frame, which it holds in batches as they came.

@@ -75,7 +75,7 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
-        // Rows that come in order stay in it.
+        // Rows that arrive sorted keep their order.
         Ok(Some(self))
     }
 }

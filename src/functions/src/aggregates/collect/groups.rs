@@ -1,4 +1,4 @@
-//! Aggregates whose result is made of every row, for all groups at once and for a single one.
+//! The accumulators of aggregates that collect all their rows, for many groups and for a single group.
 
 use super::rows::{Grouped, Piece, Rows};
 use super::written::{Shape, written};
@@ -17,7 +17,7 @@ use quiver_types::to_datafusion;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// What becomes of the rows of a group.
+/// The kind of result that is built from the rows of a group.
 #[derive(Clone, Debug)]
 pub(super) enum Made {
     /// A text.
@@ -26,13 +26,13 @@ pub(super) enum Made {
     Items(FieldRef),
 }
 
-/// What the rows are like.
+/// Describes the input rows and the result of a call.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) made: Made,
-    /// Types of the arguments. What is written is taken as bytes.
+    /// The types of the arguments. Arguments of a text result are held as bytes.
     pub(super) arguments: Vec<DataType>,
-    /// An ORDER BY: its keys come after the arguments.
+    /// The ORDER BY keys, whose columns follow the arguments.
     pub(super) keys: Vec<(DataType, SortOptions)>,
     pub(super) distinct: Option<Distinct>,
 }
@@ -49,18 +49,18 @@ pub(super) enum Distinct {
 /// The rows of all groups.
 #[derive(Debug)]
 pub(super) struct Collected {
-    /// The column after the arguments has the keys as bytes, if there are any.
+    /// If there are sort keys, the column after the arguments holds them, encoded as bytes.
     plan: Plan,
     keys: Option<RowConverter>,
     seen: Option<Seen>,
     rows: Rows,
     groups: usize,
     is_single: bool,
-    /// Items of the lists that say what has been collected.
+    /// The item fields of the lists that form the partial state.
     state_items: Vec<FieldRef>,
 }
 
-/// What a DISTINCT aggregate has already.
+/// The values that a DISTINCT aggregate has already seen.
 #[derive(Debug, Default)]
 struct Seen {
     values: HashSet<Box<[u8]>>,
@@ -68,7 +68,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// Which rows are the first of their kind in their group.
+    /// Marks the rows whose value is new to their group.
     fn new_ones(&mut self, arguments: &[ArrayRef], groups: &[u32]) -> Result<BooleanArray> {
         let fields = arguments.iter().map(|argument| SortField::new(argument.data_type().clone()));
         let rows = RowConverter::new(fields.collect())?.convert_columns(arguments)?;
@@ -83,7 +83,7 @@ impl Seen {
         Ok((0..rows.num_rows()).map(|at| Some(is_new(at))).collect())
     }
 
-    /// Groups that were emitted are forgotten, the others counted from zero on.
+    /// Drops the emitted groups and renumbers the others from zero.
     fn forget(&mut self, emitted: EmitTo) {
         let values = std::mem::take(&mut self.values);
         self.bytes = 0;
@@ -185,7 +185,7 @@ impl Collected {
         }
     }
 
-    /// What has been collected, column by column, for another one of the kind.
+    /// Returns the collected rows, column by column, as a partial state that another accumulator can merge.
     fn states(&mut self, groups: usize) -> Result<Vec<ArrayRef>> {
         let grouped = self.rows.grouped(groups, None)?;
         let pieces = self.rows.pieces()?;
@@ -219,21 +219,21 @@ impl Collected {
 
     fn bytes(&self) -> usize {
         let rows = self.rows.bytes();
-        // The result is made while the rows are there; that of a single group is copied once more, into a row.
+        // The result is built while the rows are still held. A single group's result is copied once more, into a row.
         let results =
             if self.is_single { 2 * rows } else { rows + self.rows.count() * size_of::<(usize, usize)>() };
         size_of::<Self>() + rows + results + self.seen.as_ref().map_or(0, |seen| seen.bytes)
     }
 }
 
-/// The items of the lists that a state has: one of each argument, and one of keys.
+/// The item fields of the lists in a partial state: one for each argument, and one for the sort keys.
 pub(super) fn state_items(made: &Made, arguments: &[DataType], is_sorted: bool) -> Vec<FieldRef> {
     let kept = |ty: &DataType| if let Made::Written(_) = made { DataType::Binary } else { ty.clone() };
     let types = arguments.iter().map(kept).chain(is_sorted.then_some(DataType::Binary));
     types.map(|ty| Arc::new(Field::new_list_field(ty, true))).collect()
 }
 
-/// The rows that are chosen, if not all are.
+/// Keeps only the selected rows, if there is a selection.
 fn chosen(
     columns: Vec<ArrayRef>,
     groups: Vec<u32>,
@@ -247,7 +247,7 @@ fn chosen(
     Ok((columns, groups.map(|(group, _)| group).collect()))
 }
 
-/// A column of each group as a list; NULL for a group without rows.
+/// Returns one column as a list for each group. A group without rows gets NULL.
 fn lists(item: &FieldRef, pieces: &[Piece], grouped: &Grouped, column: usize) -> Result<ArrayRef> {
     let rows: usize = grouped.lengths().sum();
     if i32::try_from(rows).is_err() {
@@ -315,7 +315,7 @@ impl Accumulator for Single {
         self.0.merge(states, &[])
     }
 
-    /// May be asked again after more rows: the result of a window's frame that grows.
+    /// Can be called again after more rows are added, as it is for a growing window frame.
     fn evaluate(&mut self) -> Result<ScalarValue> {
         only_value(self.0.result(1)?)
     }

@@ -1,5 +1,5 @@
-//! The rows that an aggregate collects of all its groups, as columns: what arrives in small batches is joined to larger ones, so that neither
-//! memory nor time depends on how rows arrive. Knows nothing of what is made of them.
+//! Columnar storage for the rows that an aggregate collects for all its groups, independent of the result built from them. Small
+//! batches are concatenated, so that neither memory nor time depends on the size of the input batches.
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array};
 use arrow::compute::{concat, filter, interleave, take};
@@ -7,17 +7,17 @@ use datafusion::error::Result;
 use quiver_base::{InterruptPace, check_interrupts};
 use quiver_types::to_datafusion;
 
-/// From so many rows or bytes on a batch is kept as it came.
+/// A batch with at least this many rows or bytes is stored without being concatenated.
 const LARGE_ROWS: usize = 4 * 1024;
 const LARGE_BYTES: usize = 1 << 20;
-/// Rows that are sorted before it is asked whether the statement is to stop.
+/// The number of rows in the first sorted runs. Cancellation is checked before each run.
 const SORTED_AT_ONCE: usize = 1 << 16;
 
 /// Rows that arrived together.
 #[derive(Debug)]
 pub(super) struct Piece {
     pub(super) columns: Vec<ArrayRef>,
-    /// The group of each; empty if all are of the first.
+    /// The group of each row. Empty if all rows belong to the first group.
     groups: Vec<u32>,
 }
 
@@ -39,7 +39,7 @@ fn slice_bytes(array: &ArrayRef) -> usize {
     array.to_data().get_slice_memory_size().unwrap_or_default()
 }
 
-/// An array that does not keep a much larger one in memory.
+/// Copies an array if it would otherwise keep a much larger buffer in memory.
 fn compact(array: ArrayRef) -> Result<ArrayRef> {
     if array.get_buffer_memory_size() <= 2 * slice_bytes(&array) + 1024 {
         return Ok(array);
@@ -48,16 +48,16 @@ fn compact(array: ArrayRef) -> Result<ArrayRef> {
     Ok(take(&array, &all, None)?)
 }
 
-/// A row: its piece and its place there.
+/// The location of a row: the index of its piece and its position in that piece.
 pub(super) type Entry = (u32, u32);
 
-/// Rows group by group.
+/// The locations of rows, ordered by group.
 #[derive(Debug, Default)]
 pub(super) struct Grouped {
     entries: Vec<Entry>,
     /// Where each group ends.
     ends: Vec<usize>,
-    /// Of a single group in the order in which its rows arrived: how many each piece has. There are no entries then.
+    /// For a single group in arrival order, the number of rows in each piece. `entries` is empty in that case.
     arrived: Vec<u32>,
 }
 
@@ -91,11 +91,11 @@ impl Grouped {
     }
 }
 
-/// The rows so far.
+/// The rows collected so far.
 #[derive(Debug, Default)]
 pub(super) struct Rows {
     pieces: Vec<Piece>,
-    /// Small ones that are to be joined.
+    /// Small pieces that have not been concatenated yet.
     recent: Vec<Piece>,
     recent_rows: usize,
     recent_bytes: usize,
@@ -104,7 +104,7 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// What they take, in bytes.
+    /// The memory that the rows use, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -113,7 +113,7 @@ impl Rows {
         self.count
     }
 
-    /// Adds rows. `groups`: of each; none if all are of the first.
+    /// Adds rows. `groups` holds the group of each row, or is empty if all belong to the first group.
     pub(super) fn push(&mut self, columns: Vec<ArrayRef>, groups: Vec<u32>) -> Result<()> {
         let columns = columns.into_iter().map(compact).collect::<Result<Vec<_>>>()?;
         let piece = Piece { columns, groups };
@@ -141,7 +141,7 @@ impl Rows {
     fn join_recent(&mut self) -> Result<()> {
         let mut recent = std::mem::take(&mut self.recent);
         (self.recent_rows, self.recent_bytes) = (0, 0);
-        // A window asks for a result after each row: a piece a row would be many.
+        // A window requests a result after each row, which would otherwise leave one piece per row.
         let is_small = |last: &mut Piece| last.rows() < LARGE_ROWS && last.bytes() < LARGE_BYTES;
         if !recent.is_empty()
             && let Some(last) = self.pieces.pop_if(is_small)
@@ -167,7 +167,7 @@ impl Rows {
         Ok(&self.pieces)
     }
 
-    /// The rows of the first groups as they arrived; in the order of a column of bytes, if there is one to sort by.
+    /// Returns the rows of the first `groups` groups, sorted by the binary column `key` if given, or else in arrival order.
     pub(super) fn grouped(&mut self, groups: usize, key: Option<usize>) -> Result<Grouped> {
         let pieces = self.pieces()?;
         if groups == 1 && key.is_none() && pieces.iter().all(|piece| piece.groups.is_empty()) {
@@ -199,7 +199,7 @@ impl Rows {
                 }
             }
         }
-        // Where the next one would go is where the group ends.
+        // Each group's next write position is now its end.
         let mut grouped = Grouped { entries, ends: places, ..Grouped::default() };
         if let Some(key) = key {
             let keys: Vec<_> = pieces.iter().map(|piece| piece.columns[key].as_binary::<i32>()).collect();
@@ -213,7 +213,7 @@ impl Rows {
         Ok(grouped)
     }
 
-    /// Forgets the first groups; the others are counted from zero on.
+    /// Drops the first `groups` groups and renumbers the others from zero.
     pub(super) fn forget(&mut self, groups: usize) -> Result<()> {
         self.join_recent()?;
         let mut left = Rows::default();
@@ -231,7 +231,8 @@ impl Rows {
     }
 }
 
-/// A stable sort that stops when the statement is to stop. What has been sorted is quick to sort again with as much beside it.
+/// A stable sort that can be cancelled. It sorts runs of doubling width, which is fast because both halves of a run are already
+/// sorted.
 fn sort(entries: &mut [Entry], compare: impl Fn(&Entry, &Entry) -> std::cmp::Ordering) -> Result<()> {
     let mut width = SORTED_AT_ONCE;
     loop {

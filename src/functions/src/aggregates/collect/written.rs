@@ -1,4 +1,4 @@
-//! Texts made of all rows of a group: joined, or as JSON. Rows have their columns as bytes.
+//! Builds a text from all rows of a group, by concatenation or as JSON. The input columns are binary.
 
 use super::rows::{Grouped, Piece};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BooleanArray, StringArray};
@@ -11,12 +11,12 @@ use std::sync::Arc;
 /// PostgreSQL's longest text.
 const TEXT_BYTES_MAX: usize = (1 << 30) - 1;
 
-/// What the result is and what the two arguments of a row are for.
+/// The format of the result, which also determines the meaning of a row's arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Shape {
-    /// `[value, …]`; without the NULLs if strict; each but the first on a line of its own if `lines`.
+    /// `[value, …]`. `strict` omits NULLs, and `lines` starts a new line for each value after the first.
     Array { jsonb: bool, strict: bool, lines: bool },
-    /// `{key: value, …}`; without the members that are NULL if strict; a key once only if unique.
+    /// `{key: value, …}`. `strict` omits members whose value is NULL, and `unique` rejects duplicate keys.
     Object { jsonb: bool, strict: bool, unique: bool },
     /// Texts that are not NULL, each but the first after its delimiter.
     Text,
@@ -33,7 +33,7 @@ impl Shape {
         if let Shape::Array { .. } = self { 1 } else { 2 }
     }
 
-    /// Which rows count; `None`: all. What is NULL is not in an array either, but that there was a row is.
+    /// Selects the rows to collect; `None` means all. A strict array omits NULLs, but their rows still make the group non-empty.
     pub(super) fn wanted(self, firsts: &ArrayRef) -> Result<Option<BooleanArray>> {
         match self {
             _ if firsts.null_count() == 0 => Ok(None),
@@ -90,7 +90,7 @@ impl Shape {
     }
 }
 
-/// Writes items with their places; 54000 if the text becomes too long.
+/// Writes each item, passing its position. Fails with 54000 if the text becomes too long.
 fn each<T>(
     items: impl Iterator<Item = T>,
     out: &mut Vec<u8>,
@@ -116,7 +116,7 @@ fn each<T>(
 
 type Member<'a> = (&'a str, Option<&'a [u8]>);
 
-/// Keys with their values; 22030 for a key that comes again, if each is to be there once.
+/// Pairs keys with their values. With `unique`, a duplicate key fails with 22030.
 fn members<'a>(
     rows: impl Iterator<Item = Row<'a>>,
     unique: bool,
@@ -134,7 +134,7 @@ fn members<'a>(
     Ok(members)
 }
 
-/// As jsonb has it: keys by length, then by bytes, of equal ones the last.
+/// Writes members in jsonb order: by key length, then by bytes. The last of several equal keys wins.
 fn write_jsonb(mut members: Vec<Member<'_>>, strict: bool, out: &mut Vec<u8>) -> Result<()> {
     members.retain(|(_, value)| !strict || value.is_some());
     members.reverse();
@@ -158,7 +158,7 @@ fn quoted(key: &str) -> String {
     out
 }
 
-/// The text of each group; NULL for one without rows.
+/// Builds the text of each group. A group without rows gets NULL.
 pub(super) fn written(shape: Shape, pieces: &[Piece], grouped: &Grouped) -> Result<ArrayRef> {
     let column =
         |at: usize| pieces.iter().map(|piece| piece.columns[at].as_binary::<i32>()).collect::<Vec<_>>();
