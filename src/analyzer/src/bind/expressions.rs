@@ -45,7 +45,7 @@ impl Analyzer<'_> {
         self.in_clause(clause, |this| this.collated(expr))
     }
 
-    /// Analyses an operand whose collation does not meet those of the others.
+    /// Analyses an operand whose collation is not combined with those of the other operands.
     pub(super) fn collated(&mut self, expr: &ast::Expr) -> Result<(Expr, Derivation)> {
         self.with_collation(|this| this.expr(expr))
     }
@@ -153,7 +153,7 @@ impl Analyzer<'_> {
         if op == UnaryOperator::Not {
             return self.truth_test(operand, "NOT", Expr::Not);
         }
-        // The sign belongs to the literal: the least integer is one, though its digits alone are too many.
+        // The sign is part of the literal: the smallest integer is valid, although its digits alone are out of range.
         if let (UnaryOperator::Minus, Some(digits)) = (op, literals::number_text(operand)) {
             return self
                 .number(&digits.strip_prefix('-').map_or_else(|| format!("-{digits}"), str::to_owned));
@@ -201,7 +201,7 @@ impl Analyzer<'_> {
                 if !self.scope.collation.is_default() && op.to_string().contains('~') {
                     self.scope.collation = Derivation::Default;
                 }
-                // The tree has no place for an operator: it is the next one behind its left operand.
+                // The syntax tree has no source position for an operator, so the error points just after the left operand.
                 binary(op, operands.0, operands.1, &self.typing()).map_err(|error| match error.state() {
                     SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION => at_end_of(error, left),
                     _ => error,

@@ -1,4 +1,4 @@
-//! Functions, aggregates and window functions: which one a call means, given the types of its arguments.
+//! Resolves calls of functions, aggregates and window functions by the types of their arguments.
 
 pub(super) mod aggregates;
 pub(super) mod arrays;

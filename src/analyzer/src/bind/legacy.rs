@@ -35,7 +35,8 @@ impl Binder {
         bound.map_err(|_| error)
     }
 
-    /// The NULL or parameter that stands for a column, if all its values are such and it is to stay without a type.
+    /// The NULL or parameter that represents a column, if all its values are NULLs or parameters and the column is to stay
+    /// untyped.
     pub(super) fn stand_in<'e>(&self, mut values: impl Iterator<Item = &'e Expr> + Clone) -> Option<Expr> {
         let is_open =
             |value: &Expr| is_untyped(value) && !matches!(value, Expr::Literal(ScalarValue::Utf8(_), _));
@@ -174,7 +175,7 @@ fn is_made_of_varchars(array: &Expr, typing: &Typing<'_>) -> bool {
         && call.args.iter().any(is_varchar)
 }
 
-/// The arguments of one of DataFusion's own functions that would compare numerics by their bytes, or take a NaN for a number.
+/// Adapts the arguments of a DataFusion function that would compare numerics by their bytes, or treat NaN as a number.
 pub(super) fn numerics_by_value(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Vec<Expr>> {
     let trim = match name {
         "isnan" | "nanvl" => None,

@@ -22,7 +22,7 @@ use quiver_parser::idents;
 use quiver_types::is_number;
 use std::sync::Arc;
 
-/// The name of the aggregate that collects JSON values for `json_agg` or one of its kin.
+/// The name of the aggregate that collects JSON values for `json_agg` or a related function.
 fn json_collector(name: &str) -> Option<String> {
     match name.split_once("_agg")? {
         (kind @ ("json" | "jsonb"), rest @ ("" | "_strict"))
@@ -95,7 +95,7 @@ impl Analyzer<'_> {
         self.aggregate_of_level(aggregate, distance)
     }
 
-    /// The type of the argument, if a call is `min` or `max` in the order of a language.
+    /// The type of the argument, if a call is `min` or `max` under a linguistic collation.
     pub(super) fn collated_extreme(&self, name: &str, args: &[Expr]) -> Result<Option<SqlType>> {
         let ("min" | "max", [argument]) = (name, args) else { return Ok(None) };
         let typing = self.typing();
@@ -145,7 +145,7 @@ impl Analyzer<'_> {
                     "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
                 return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
             }
-            // PostgreSQL finds equal values by sorting, and so gives them in order.
+            // PostgreSQL removes duplicates by sorting, so it returns the values in order.
             let is_collated = call.name == "array_agg" && !typing.collation.is_default();
             if order_by.is_empty() && (collector.is_some() || call.name == "string_agg" || is_collated) {
                 for arg in args.iter().filter(|arg| !matches!(arg, Expr::Literal(..) | Expr::Placeholder(_)))
@@ -189,7 +189,7 @@ impl Analyzer<'_> {
         Ok((sort(collation.key(typing.adapt(value, &SqlType::Text)?)?, &key.options), collation))
     }
 
-    /// What `count(t.*)` counts: a value that is NULL only where an outer join has no row of the relation.
+    /// The value that `count(t.*)` counts. It is NULL only where an outer join has no row of the relation.
     fn counted_row(&self, name: &ast::ObjectName) -> Result<Expr> {
         let (distance, at) = self.relation(&idents(name))?;
         let relation = &self.level(distance).relations[at];
@@ -207,7 +207,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The key of a JSON object is a value as JSON has it, without the quotes of a string.
+    /// Converts a value to the key of a JSON object: its JSON form, without the quotes of a string.
     fn json_key(&self, key: Expr) -> Result<Expr> {
         let typing = self.typing();
         match key {

@@ -15,7 +15,7 @@ use quiver_functions::{ArrayOperation, Step, assign_part};
 use quiver_parser::folded;
 use quiver_types::{CastContext, is_integer};
 
-/// The most subscripts and fields in one target.
+/// The maximum number of subscripts and fields in one assignment target.
 const STEPS_MAX: usize = 100;
 
 /// The column or the variable that an assignment changes a part of.

@@ -1,4 +1,5 @@
-//! Calls: which kind of function a name is, its arguments by position and by name, and the calls that have a grammar of their own.
+//! Analyses calls: determines the kind of function, arranges positional and named arguments, and handles calls with special
+//! syntax.
 
 use super::{literals, set_returning};
 use crate::bind::analyzer::Analyzer;
@@ -22,7 +23,7 @@ use quiver_types::catalog::operator_function;
 use quiver_types::is_vector_like;
 use quiver_types::oids::{type_of_oid, type_oid};
 
-/// Types whose names are called to cast: `date(at)`.
+/// The types whose names can be used as cast functions, as in `date(at)`.
 const CALLED_TYPES: [&str; 35] = [
     "bool",
     "bpchar",
@@ -61,7 +62,7 @@ const CALLED_TYPES: [&str; 35] = [
     "varchar",
 ];
 
-/// Functions behind operators that the engine has by these names.
+/// The functions behind operators that the engine implements under the same names.
 const OF_ENGINE: [&str; 4] = ["starts_with", "array_append", "array_prepend", "array_cat"];
 
 /// Functions that only the analyser may call, because they do not check their arguments.
@@ -79,7 +80,7 @@ const INTERNAL: [&str; 9] = [
 
 /// A call as it is written.
 pub(in crate::bind) struct Call<'t> {
-    /// Folded, and without a schema in which it is found anyway.
+    /// The case-folded name, without a schema that is searched anyway.
     pub name: String,
     pub args: &'t [FunctionArg],
     pub distinct: bool,
@@ -117,7 +118,7 @@ impl Call<'_> {
         matches!(self.args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)])
     }
 
-    /// 42809 for what only aggregates and window functions take.
+    /// Raises 42809 if the call has a clause that only aggregates and window functions accept.
     fn check_plain(&self) -> Result<()> {
         let name = &self.name;
         let written = match self.node {
@@ -163,7 +164,7 @@ pub(super) fn is_function_word(ident: &Ident) -> bool {
     ident.quote_style.is_none() && WORDS.iter().any(|word| word.eq_ignore_ascii_case(&ident.value))
 }
 
-/// The arguments of what the parser takes for a call of `word`, such as `ROW(a, b)`.
+/// The arguments of a construct that the parser reads as a call of `word`, such as `ROW(a, b)`.
 pub(super) fn arguments_of<'e>(expr: &'e ast::Expr, word: &str) -> Option<&'e [FunctionArg]> {
     let ast::Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. }) = expr else {
         return None;
@@ -265,7 +266,7 @@ impl Analyzer<'_> {
                 self.scalar_call(&call).and_then(|it| self.with_written_subscripts(&call.name, call.args, it))
             }
         };
-        // Errors about operators, literals and clauses in the arguments have places of their own.
+        // Errors about operators, literals and clauses in the arguments have their own source positions.
         analyzed.map_err(|error| match error.state() {
             SqlState::UNDEFINED_FUNCTION
                 if let [schema, _] = &idents(&node.name)[..]
@@ -334,7 +335,7 @@ impl Analyzer<'_> {
             if set_returning::returns_set(name) {
                 return Err(error);
             }
-            // A function that does not exist is the first fault.
+            // If the function does not exist, that error takes precedence.
             return Err(self.typing().call(name, args).err().unwrap_or(error));
         }
         if let [FunctionArg::Unnamed(FunctionArgExpr::Expr(only))] = call.args

@@ -1,4 +1,4 @@
-//! Casts and array constructors. A cast of a constructor is a cast of its items, which gives those without a type theirs.
+//! Casts and array constructors. Casting a constructor casts its items, which gives the untyped ones a type.
 
 use super::{bare, literals, rows};
 use crate::bind::analyzer::Analyzer;
@@ -141,7 +141,7 @@ impl Analyzer<'_> {
                 return Ok(quiver_functions::make_row((**record).clone(), false)
                     .call(values.collect::<Result<_>>()?));
             }
-            // Read as a numeric first, the number might have too many digits.
+            // Parsed as a numeric first, the number might have too many digits.
             number
                 if is_float(to)
                     && let Some(text) = literals::number_text(number) =>
@@ -175,7 +175,8 @@ impl Analyzer<'_> {
     pub(super) fn array(&mut self, items: &[ast::Expr], to: Option<&SqlType>) -> Result<Expr> {
         let Some(to) = to else {
             if items.is_empty() {
-                // PostgreSQL refuses it. Released versions did not, and defaults that they stored have it.
+                // PostgreSQL refuses an empty array without a type. Released versions did not, and stored defaults may contain
+                // one.
                 return Ok(untyped("{}"));
             }
             let items = self.exprs(items)?;
@@ -188,7 +189,7 @@ impl Analyzer<'_> {
         let values = items.iter().map(|item| self.array_item(item, to)).collect::<Result<_>>()?;
         let typing = self.typing();
         let array = typing.call("make_array", values)?;
-        // An array of arrays has the type of one, with one more level in Arrow.
+        // A multidimensional array has the same SQL type as a one-dimensional array, but one more level in Arrow.
         if items.iter().all(is_row) { Ok(array) } else { typing.cast_keeping_dimensions(array, to) }
     }
 }

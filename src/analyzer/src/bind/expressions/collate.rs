@@ -1,7 +1,7 @@
 //! Derives collations during the walk over an expression.
 //!
-//! The scope holds the collation under which the operands of the current node have met so far. The node's operator or function finds
-//! it there, and afterwards it is passed to the parent if the node's type has a collation.
+//! The scope holds the combined collation of the current node's operands so far. The node's operator or function reads it there,
+//! and afterwards it is passed to the parent if the node's type is collatable.
 
 use crate::bind::analyzer::Analyzer;
 use crate::bind::clause::Clause;
@@ -24,7 +24,7 @@ impl Analyzer<'_> {
         Ok((result?, own))
     }
 
-    /// Lets a collation meet those of the current node's other operands.
+    /// Combines a collation with that of the current node's other operands.
     pub(in crate::bind) fn meet(&mut self, collation: Derivation) -> Result<()> {
         self.scope.collation = std::mem::take(&mut self.scope.collation).merge(collation, self.is_stored)?;
         Ok(())
@@ -73,7 +73,7 @@ impl Analyzer<'_> {
     pub(super) fn collate(&mut self, operand: &ast::Expr, name: &ast::ObjectName) -> Result<Expr> {
         let value = self.expr(operand)?;
         match self.binder.collation(name, &self.typing().of(&value)?) {
-            // The entries of an index go by bytes, as those that released versions have stored do.
+            // Index entries are ordered by bytes, like those that released versions have stored.
             _ if self.is_stored
                 && matches!(self.scope.clause, Clause::IndexExpression | Clause::IndexPredicate) => {}
             // This expression is compiled without its database.
@@ -108,7 +108,7 @@ impl Analyzer<'_> {
         (!matches!(reference, Expr::Column(_) | Expr::OuterReferenceColumn(..))).then_some(collation)
     }
 
-    /// The collation of a column, of the column that USING has made of two, or of a relation's row.
+    /// The collation of a column, of a column that USING has merged, or of a relation's row.
     pub(in crate::bind) fn collation_of(&self, reference: &Expr) -> Derivation {
         if self.levels().flat_map(|scope| &scope.relations).all(|relation| relation.collations.is_empty()) {
             return Derivation::Default;

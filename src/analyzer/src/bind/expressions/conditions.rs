@@ -51,7 +51,7 @@ impl Analyzer<'_> {
             .ok_or_else(no_operand)
     }
 
-    /// The condition of a WHERE or a HAVING. Subqueries among its conjuncts come in the forms that become joins.
+    /// Analyses the condition of a WHERE or a HAVING. Subqueries among its conjuncts get the forms that can become joins.
     pub(in crate::bind) fn filter_condition(
         &mut self,
         condition: &ast::Expr,
@@ -64,7 +64,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// A condition of which it matters only whether it is true.
+    /// Analyses a condition in which NULL and false are equivalent.
     fn conjuncts(&mut self, condition: &ast::Expr, construct: &str) -> Result<Expr> {
         match bare(condition) {
             ast::Expr::BinaryOp { left, op: op @ BinaryOperator::And, right } => {
@@ -78,13 +78,13 @@ impl Analyzer<'_> {
         }
     }
 
-    /// An operand that `construct` wants to be a boolean; 42804.
+    /// Analyses an operand of `construct` that must be a boolean, or raises 42804.
     pub(in crate::bind) fn boolean(&mut self, operand: &ast::Expr, construct: &str) -> Result<Expr> {
         let value = self.expr(operand)?;
         self.typing().boolean(value, construct).map_err(|error| literals::placed(error, operand))
     }
 
-    /// NOT, IS TRUE and their kin.
+    /// Analyses NOT, IS TRUE and similar tests.
     pub(super) fn truth_test(
         &mut self,
         operand: &ast::Expr,
@@ -161,7 +161,7 @@ impl Analyzer<'_> {
             _ => return Err(Error::internal("expected a pattern match")),
         };
         let folds = matches!(node, ast::Expr::ILike { .. });
-        // The parser takes `ALL (…)` for a call.
+        // The parser reads `ALL (…)` as a function call.
         let all = calls::arguments_of(pattern, "all").and_then(|args| calls::plain_argument(args.first()?));
         if any || all.is_some() {
             let symbol = format!("{}~~{}", if negated { "!" } else { "" }, if folds { "*" } else { "" });
@@ -170,7 +170,7 @@ impl Analyzer<'_> {
         let (operand, mut pattern) = (self.expr(operand)?, self.expr(pattern)?);
         let escape = match escape.as_ref().map(|escape| (escape, literals::string(&escape.value))) {
             None | Some((_, Some("\\"))) => None,
-            // No character escapes, so that a backslash means itself.
+            // There is no escape character, so a backslash matches itself.
             Some((_, Some(""))) => {
                 pattern = self.typing().call("replace", vec![pattern, untyped("\\"), untyped("\\\\")])?;
                 None
@@ -214,7 +214,8 @@ impl Analyzer<'_> {
         quantified(left, symbol, if all { Quantifier::All } else { Quantifier::Any }, array, &self.typing())
     }
 
-    /// The condition of a branch. Released versions took an integer column for one, and definitions that they stored may have it.
+    /// Analyses the condition of a branch. Released versions accepted an integer column here, and stored definitions may contain
+    /// one.
     fn when(&mut self, condition: &ast::Expr) -> Result<Expr> {
         let (value, typing) = (self.expr(condition)?, self.typing());
         match value.any_column_refs() && is_integer(&typing.of(&value)?) {
@@ -229,7 +230,7 @@ impl Analyzer<'_> {
         branches: &[ast::CaseWhen],
         otherwise: Option<&ast::Expr>,
     ) -> Result<Expr> {
-        // Only the results give the choice its collation.
+        // Only the results determine the collation of a CASE.
         let operand =
             operand.map(|operand| self.collated(operand)).transpose()?.map(|(value, _)| boxed(value));
         let mut when_then = Vec::with_capacity(branches.len());
@@ -246,7 +247,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// 22025 unless the ESCAPE of a pattern is one character.
+/// Returns the ESCAPE character of a pattern. Raises 22025 unless it is exactly one character.
 fn escape_character(text: &str) -> Result<char> {
     text.parse().map_err(|_| {
         Error::new(SqlState::INVALID_ESCAPE_SEQUENCE, "invalid escape string")

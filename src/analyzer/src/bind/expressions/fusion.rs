@@ -14,7 +14,7 @@ use quiver_exec::{FusionOptions, rank_fusion};
 use quiver_parser::folded;
 use quiver_types::without_modifier;
 
-/// The most keys of one call. Each may be a search.
+/// The maximum number of keys in one call. Each key may run a search.
 const KEYS_MAX: usize = 64;
 
 impl Analyzer<'_> {

@@ -57,11 +57,11 @@ impl Analyzer<'_> {
         }
     }
 
-    /// `date '2024-01-01'`.
+    /// Analyses a typed literal such as `date '2024-01-01'`.
     pub(super) fn typed_literal(&self, typed: &ast::TypedString) -> Result<Expr> {
         let text =
             string(&typed.value.value).ok_or_else(|| Error::unsupported(format!("the literal {typed}")))?;
-        // Without a length these have that of the literal, where a cast would cut it to one.
+        // Without a length, these types take the length of the literal, whereas a cast would truncate it to one.
         let ty = match &typed.data_type {
             DataType::Bit(None) => SqlType::Bit(None),
             DataType::Char(None) | DataType::Character(None) => SqlType::Bpchar(None),
@@ -91,7 +91,7 @@ pub(in crate::bind) fn string(value: &Value) -> Option<&str> {
     }
 }
 
-/// The text of a number literal, with a minus that stands before it.
+/// The text of a number literal, including a leading minus sign.
 pub(in crate::bind) fn number_text(expr: &ast::Expr) -> Option<String> {
     match expr {
         ast::Expr::Value(value) if let Value::Number(text, _) = &value.value => Some(text.replace('_', "")),
@@ -122,8 +122,8 @@ fn decimal(text: &str) -> Option<ScalarValue> {
     Some(ScalarValue::Decimal256(Some(value), precision, scale))
 }
 
-/// An error about a literal, with the place of that literal in the expression whose analysis has read it. An operand comes before
-/// a literal of the same text further down, which was read without an error.
+/// Adds a source position to an error about a literal in `expr`. A direct operand is preferred to a more deeply nested literal
+/// with the same text, which was analysed without an error.
 pub(in crate::bind) fn placed(error: Error, expr: &ast::Expr) -> Error {
     let (Some(Subject::Literal(text)), None) = (error.subject(), error.place()) else { return error };
     let mut typed = Vec::new();

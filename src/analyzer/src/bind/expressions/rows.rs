@@ -16,10 +16,10 @@ use datafusion::sql::sqlparser::ast::{
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::{expanded_row, folded, idents};
 
-/// The most items of a row, as in PostgreSQL.
+/// The maximum number of items in a row, as in PostgreSQL.
 const ITEMS_MAX: usize = 1_664;
 
-/// The most items of rows that are compared by order: each adds a level to the expression.
+/// The maximum number of items in an ordering comparison of rows. Each item adds a level to the expression.
 const ORDERED_ITEMS_MAX: usize = 100;
 
 /// An item of a row constructor.
@@ -39,7 +39,7 @@ impl<'e> From<&'e ast::Expr> for Item<'e> {
     }
 }
 
-/// The items of `(a, b)` or `ROW(a, b)`; `None` of other expressions.
+/// The items of `(a, b)` or `ROW(a, b)`; `None` for other expressions.
 pub(super) fn items<'e>(expr: &'e ast::Expr) -> Option<Vec<Item<'e>>> {
     let item = |arg: &'e FunctionArg| match arg {
         FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => Some(Item::Columns(name)),
@@ -60,7 +60,7 @@ pub fn row_values(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     items(expr)?.into_iter().map(value).collect()
 }
 
-/// The items of two rows side by side; 42601 if they are not as many.
+/// Pairs the items of two rows. Raises 42601 if the rows differ in length.
 pub(super) fn paired(left: Vec<Expr>, right: Vec<Expr>) -> Result<Vec<(Expr, Expr)>> {
     if left.len() != right.len() {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions"));
@@ -73,7 +73,7 @@ fn is_comparison(op: &BinaryOperator) -> bool {
     matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq)
 }
 
-/// `(a, b) < (c, d)` and its kin.
+/// Builds a row comparison such as `(a, b) < (c, d)`.
 pub(super) fn compared(pairs: Vec<(Expr, Expr)>, op: &BinaryOperator, typing: &Typing<'_>) -> Result<Expr> {
     let pairs: Vec<_> = pairs.into_iter().enumerate().collect();
     let test = |op: &BinaryOperator, (at, (left, right)): &(usize, (Expr, Expr))| {
@@ -179,7 +179,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// `t.a[1]`, `(x).a.b`.
+    /// Analyses subscripts and field selections, as in `t.a[1]` or `(x).a.b`.
     pub(super) fn accessed(&mut self, root: &ast::Expr, mut steps: &[AccessExpr]) -> Result<Expr> {
         let mut value = match root {
             // The names before the first subscript are the path of a column.

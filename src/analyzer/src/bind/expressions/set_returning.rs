@@ -1,4 +1,5 @@
-//! Set-returning functions. Each has functions that give its rows as lists, one a column; a call is the unnesting of these lists.
+//! Set-returning functions. Each is implemented by functions that return one list for each column, and a call unnests these
+//! lists.
 
 use crate::bind::build::{boxed, call};
 use crate::bind::functions::resolve::{ambiguous_function, no_function};
@@ -14,8 +15,8 @@ use quiver_base::{Result, SqlType};
 use quiver_functions::{Function, typed_as};
 use std::sync::Arc;
 
-/// The functions that give a set-returning function's columns as lists, and the names of these columns. A single column without a
-/// name is called as the function, or as its alias.
+/// The functions that return a set-returning function's columns as lists, and the names of these columns. A single unnamed column
+/// is named after the function or its alias.
 fn definition(function: &str) -> Option<(&'static [&'static str], &'static [&'static str])> {
     // The extension hstore may be in any schema.
     match function.rsplit('.').next() {

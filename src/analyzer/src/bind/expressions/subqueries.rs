@@ -36,8 +36,8 @@ fn keeps_order(operand: &SqlType, item: &SqlType) -> bool {
 }
 
 impl Analyzer<'_> {
-    /// The rows of a subquery. One that is written twice among the targets of a level has the same plan twice, so that GROUP BY, ORDER BY
-    /// and DISTINCT find it equal to itself.
+    /// Analyses a subquery. One that appears twice among the targets of a level gets the same plan both times, so that GROUP BY,
+    /// ORDER BY and DISTINCT recognise it.
     fn subquery_rows(&mut self, query: &ast::Query) -> Result<AnalyzedQuery> {
         self.scope.clause.allow_subquery()?;
         if !matches!(
@@ -77,7 +77,7 @@ impl Analyzer<'_> {
         Ok(rows)
     }
 
-    /// The plan of a subquery that has to have so many columns.
+    /// The plan of a subquery that must have `width` columns.
     fn subplan(&mut self, query: &ast::Query, width: usize) -> Result<LogicalPlan> {
         let rows = self.subquery_rows(query)?;
         self.meet(Derivation::of_row(rows.outer_collations()))?;
@@ -152,7 +152,7 @@ impl Analyzer<'_> {
         self.for_clause(subquery_forms::within(operand, plan, negated, &self.typing())?)
     }
 
-    /// IN or EXISTS as it is in a filter, and as a value in any other clause.
+    /// Keeps IN or EXISTS unchanged in a filter, and converts it to a value in any other clause.
     fn for_clause(&self, test: Expr) -> Result<Expr> {
         match self.scope.clause {
             Clause::Where | Clause::Having => Ok(test),
@@ -218,7 +218,7 @@ impl Analyzer<'_> {
         };
         let (plan, order_by) = match sorted {
             LogicalPlan::Distinct(Distinct::On(on)) => {
-                // The engine drops this order unless it is asked for: the keys become columns.
+                // DataFusion drops this order unless it is requested explicitly, so the keys become columns.
                 let mut names = UniqueNames::beside(&plan);
                 let (mut outputs, mut order) = (on.select_expr.clone(), Vec::new());
                 for key in on.sort_expr.iter().flatten().take(on.on_expr.len()) {
@@ -289,7 +289,7 @@ impl Analyzer<'_> {
             let (plan, test) = self.compared_with_rows(own, op, plan)?;
             return Ok(subquery_forms::value(project(plan, vec![test.alias("compared")])?));
         }
-        // Each column by itself: a subquery that reads no outer row runs once, and its value can bound an index scan.
+        // Each column becomes a separate subquery: an uncorrelated one runs once, and its value can bound an index scan.
         let value = |column| project(plan.clone(), vec![column]).map(subquery_forms::value);
         let other = columns(&plan).into_iter().map(value).collect::<Result<_>>()?;
         rows::compared(rows::paired(own, other)?, op, &self.typing())

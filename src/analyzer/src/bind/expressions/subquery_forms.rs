@@ -30,7 +30,7 @@ use quiver_types::{
 };
 use std::sync::Arc;
 
-/// The value of a subquery of one column. It is NULL without a row, whatever the column says.
+/// The value of a scalar subquery. It is NULL if there is no row, even if the column is not nullable.
 pub(super) fn value(plan: LogicalPlan) -> Expr {
     let field = plan.schema().field(0).clone();
     // The optimiser may find that a computed or joined column is never NULL.
@@ -48,7 +48,7 @@ pub(super) fn value(plan: LogicalPlan) -> Expr {
     if may_lack { labelled(value, &ty) } else { value }
 }
 
-/// Whether a query gives one row whatever it reads: an aggregate without GROUP BY and without HAVING.
+/// Whether a query always returns one row: an aggregate without GROUP BY and without HAVING.
 fn is_one_row(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => is_one_row(&projection.input),
@@ -59,7 +59,7 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// EXISTS. Over an aggregate that always has its row it is true.
+/// Builds EXISTS. It is constant over an aggregate that always returns a row.
 pub(super) fn existence(plan: LogicalPlan, negated: bool) -> Expr {
     if is_one_row(&plan) { lit(!negated) } else { Expr::Exists(Exists::new(subquery(plan), negated)) }
 }
@@ -67,7 +67,7 @@ pub(super) fn existence(plan: LogicalPlan, negated: bool) -> Expr {
 /// `operand IN (plan)`, both sides in the form in which a join can compare them.
 pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &Typing<'_>) -> Result<Expr> {
     if is_one_row(&plan) && is_correlated(&plan) {
-        // A join would have no row where the aggregate had none to read.
+        // A join would produce no row where the aggregate has no input.
         let (left, right, ..) = typing.pair(operand, value(plan), "=")?;
         return Ok(native(left, if negated { Operator::NotEq } else { Operator::Eq }, right));
     }
@@ -81,14 +81,14 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
     }
     let cast =
         |expr, from: &SqlType, to: &SqlType| cast_expr(expr, from, to, CastContext::Explicit, typing.style);
-    // Blanks at the end of a `char(n)` mean nothing, nor do those of a varchar beside one.
+    // Trailing blanks are insignificant in a `char(n)`, and in a varchar that is compared with one.
     let unpadded = |expr, from: &SqlType| match from {
         SqlType::Varchar(_) => {
             cast(cast(expr, from, &SqlType::Bpchar(None))?, &SqlType::Bpchar(None), &SqlType::Text)
         }
         _ => cast(expr, from, &SqlType::Text),
     };
-    // Joins take the two zeros of a float for different values.
+    // Joins treat positive and negative zero as different values.
     let double =
         |expr, from: &SqlType| Ok(Expr::ScalarFunction(one_zero(cast(expr, from, &SqlType::Float8)?)));
     // The engine would convert a date or a timestamp without the session's time zone.
@@ -99,7 +99,7 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
             _ => cast(expr, &without_modifier(from), &both),
         }
     };
-    // Of numerics, the operand is the anchor.
+    // In a comparison of numerics, the operand is the anchor, which keeps its form.
     let exact = |expr, from: &SqlType| match *from == own {
         true => Ok(numeric_comparison::anchor(expr, &own, Neighbour::Equal)),
         false => numeric_comparison::neighbour(expr, Neighbour::Equal, &own),
@@ -107,7 +107,7 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
     let differ_in_scale = |of: &SqlType| rounds_by_modifier(of) && own != ty;
     let has_key = |of: &&SqlType| equality_key(&operand, of).is_some() || differ_in_scale(of);
     let with_key = [&own, &ty].into_iter().find(has_key).map(without_modifier);
-    // Beside another string type, citext compares as text.
+    // Against another string type, citext compares as text.
     let with_key = with_key.map(|it| if it == SqlType::Citext && own != ty { SqlType::Text } else { it });
     let with_key = [&own, &ty]
         .into_iter()
@@ -154,8 +154,8 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
     )))
 }
 
-/// A filter's condition, such that joins keep the meaning of NULL. A conjunct that is IN stays one, or becomes EXISTS if it reads the
-/// outer row or tests a constant. IN and EXISTS inside anything else become values.
+/// Rewrites a filter's condition so that joins preserve the meaning of NULL. An IN that is a conjunct stays an IN, or becomes
+/// EXISTS if it reads the outer row or tests a constant. IN and EXISTS nested in anything else become values.
 pub(in crate::bind) fn in_condition(condition: Expr, schema: &dyn ExprSchema) -> Result<Expr> {
     let conjunct = |part| match part {
         Expr::InSubquery(within) => joined(within, schema),

@@ -1,5 +1,5 @@
-//! Calls of window functions: windows by name, their keys and their frames. The engine computes frames of ROWS and GROUPS with
-//! constant offsets. A RANGE with offsets, and offsets that are parameters or expressions, are computed by a window function of ours.
+//! Analyses calls of window functions: named windows, keys and frames. DataFusion computes ROWS and GROUPS frames with constant
+//! offsets. Quiver's own window function computes RANGE frames with offsets, and offsets that are parameters or expressions.
 
 use super::calls::Call;
 use super::literals::number_text;
@@ -34,7 +34,7 @@ fn exclusion(key: &ast::Expr) -> Option<Exclusion> {
 }
 
 impl Analyzer<'_> {
-    /// Notes the windows of a WINDOW clause. Each is analysed where it is used, and here for its mistakes.
+    /// Records the windows of a WINDOW clause. Each is analysed where it is used, and also here to report its errors.
     pub(in crate::bind) fn define_windows(&mut self, definitions: &[NamedWindowDefinition]) -> Result<()> {
         for NamedWindowDefinition(ident, window) in definitions {
             let name = folded(ident);
@@ -64,7 +64,7 @@ impl Analyzer<'_> {
         found.ok_or_else(|| at_span(missing(), ident.span))
     }
 
-    /// A window with what it takes over from the one that it begins with.
+    /// Completes a window with the clauses that it inherits from the window that it names.
     fn inherited(&self, spec: &WindowSpec, is_named: bool) -> Result<WindowSpec> {
         let Some(ident) = &spec.window_name else { return Ok(spec.clone()) };
         let (base, name) = (self.window_named(ident)?, folded(ident));
@@ -164,7 +164,7 @@ impl Analyzer<'_> {
             let (key, _) = self.collated(key)?;
             let key = self.typing().adapt(key, &SqlType::Text)?;
             keys::check_equality(&self.typing().of(&key)?)?;
-            // A constant parts no rows.
+            // A constant key does not partition the rows.
             partition_by
                 .extend(Some(key).filter(|key| !matches!(key, Expr::Literal(..) | Expr::Placeholder(_))));
         }
@@ -218,7 +218,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// 42P20 for a frame that ends before it begins, or counts groups without an order.
+/// Raises 42P20 for a frame that ends before it begins, or for GROUPS without ORDER BY.
 fn check_frame(frame: &ast::WindowFrame, order_by: &[Sort]) -> Result<()> {
     use WindowFrameBound::{CurrentRow, Following, Preceding};
     Err(windowing_error(match (&frame.start_bound, &frame.end_bound) {

@@ -1,4 +1,4 @@
-//! Aggregates whose arguments are analysed: the one that their types mean, in the form in which the engine gives PostgreSQL's answer.
+//! Resolves an aggregate by the types of its arguments, and builds it in the form in which the engine gives PostgreSQL's result.
 
 use super::vectors;
 use crate::bind::build::call;
@@ -49,7 +49,7 @@ pub(in crate::bind) fn typed(
         // The keys of a DISTINCT must be its arguments themselves.
         return Err(Error::unsupported(format!("an aggregate of DISTINCT values ordered by {ty}")));
     }
-    // The type of the result, where the engine's function does not say it.
+    // The result type, where DataFusion's function does not record it.
     let untold = match (func.name(), first.clone().filter(is_untold)) {
         (_, None | Some(SqlType::Unknown)) => None,
         ("array_agg", Some(ty)) if !ty.is_array() => Some(SqlType::Array(Box::new(ty))),
@@ -92,7 +92,7 @@ pub(super) fn sums_money(func: &AggregateUDF, args: &mut [Expr], typing: &Typing
     }
 }
 
-/// The aggregate for the types of its arguments, which lose their untyped parameters and NULLs.
+/// Chooses the aggregate for the types of its arguments, and gives untyped parameters and NULLs a type.
 pub(super) fn overloaded(
     func: Arc<AggregateUDF>,
     args: &mut [Expr],
@@ -162,7 +162,7 @@ fn collects_structures(args: &[Expr], typing: &Typing<'_>) -> Result<bool> {
     })
 }
 
-/// Aggregates that give the same in whatever order the rows come.
+/// Whether the result of an aggregate is independent of the order of its rows.
 fn is_any_order(name: &str) -> bool {
     matches!(
         name,

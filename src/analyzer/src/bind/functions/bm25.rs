@@ -24,7 +24,7 @@ pub(in crate::bind) fn operator(
     }
     let document = match left {
         SqlType::Array(item) if is_text(item) => document.clone(),
-        // The blanks at its end are no words.
+        // Trailing blanks contain no words, so the padding can stay.
         SqlType::Bpchar(_) => document.clone(),
         ty if takes_text(ty) => resolve::argument(document.clone(), ty, &SqlType::Text, typing)?,
         _ => return Err(no_operator(symbol, left, right)),

@@ -1,4 +1,4 @@
-//! Calls of functions whose arguments are analysed: the function that their types mean, with its arguments as it takes them.
+//! Resolves a function call by the types of its analysed arguments, and casts the arguments to the types of the parameters.
 
 use super::{nesting, resolve, text_search, vectors};
 use crate::bind::build::{boxed, call, null};
@@ -42,7 +42,7 @@ const RESOLVERS: &[Resolver] = &[
     crate::bind::types::collations::function,
 ];
 
-/// greatest or least of values that are compared by a function: the best so far against each that follows.
+/// Builds `greatest` or `least` for values that a function compares, by comparing the best value so far with each following one.
 fn extreme_of_vectors(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     let op = if name == "greatest" { Operator::Gt } else { Operator::Lt };
     let ty = chosen_type(&args, typing)?;
@@ -68,14 +68,14 @@ fn extreme_of_vectors(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Resul
     chosen.unwrap_or_else(|| Err(Error::internal("a choice among nothing")))
 }
 
-/// The type of the value that is chosen among some, where the engine's own choice does not say it.
+/// The type of a choice among these values, where DataFusion's own function does not record it.
 fn chosen_type(args: &[Expr], typing: &Typing<'_>) -> Result<Option<SqlType>> {
     let types = typing.all_of(args)?;
     let Some(first) = types.first().filter(|ty| is_lost_in_choice(ty)) else { return Ok(None) };
     Ok(Some(if types.iter().all(|ty| ty == first) { first.clone() } else { without_modifier(first) }))
 }
 
-/// The form of a function for the type of its argument, where the engine has one that gives something else.
+/// The variant of a function for the type of its argument, where DataFusion's function would give a different result.
 fn exact_form(
     func: Arc<ScalarUDF>,
     args: Vec<Expr>,
@@ -125,7 +125,7 @@ impl Typing<'_> {
                 Ok(called(func, [vec![today], resolve::arguments("age", args, self)?.args].concat()))
             }
             "pg_typeof" if args.first().is_some_and(is_untyped) => Ok(called(func, vec![null()])),
-            // The engine has one function for both, PostgreSQL has patterns for this name only.
+            // The engine has one function for `substring` and `substr`, but PostgreSQL accepts patterns only in `substring`.
             _ if name == "substring" => resolved(name, func, args, self),
             own => resolved(own, func.clone(), args, self),
         }
@@ -154,7 +154,7 @@ fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'
     let is_engines = !is_function(quiver_backends::functions::postgresql_name(name))
         && typing.binder.engine.functions().scalar_functions().get(name) == Some(&func);
     let mut call = over_plain_arrays(func, args, typing)?;
-    // DataFusion's own functions refuse the variable-length form, or take it for a string of bytes.
+    // DataFusion's own functions refuse variable-length numerics, or misread them as byte strings.
     let types = unchecked.as_deref().unwrap_or_default();
     let is_misread = is_engines && types.iter().any(SqlType::is_variable_numeric);
     if (is_misread || types.iter().any(holds_numerics) && typing.of(&call).is_err())
@@ -168,8 +168,8 @@ fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'
     if resolved.strict { resolve::strict(call, result, typing) } else { Ok(call) }
 }
 
-/// A call of one of the engine's array functions. These know Arrow's types only: they fail where the items of two arrays have other
-/// labels, and lose the label of the result.
+/// Calls one of DataFusion's array functions. They see only Arrow types, so they fail if the items of two arrays have different
+/// labels, and they lose the label of the result.
 fn over_plain_arrays(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     let gives_array = match func.name() {
         "array_append" | "array_prepend" | "array_concat" | "array_replace_all" => true,
@@ -199,7 +199,7 @@ fn over_plain_arrays(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>)
     Ok(if gives_array { relabelled(call, &without_modifier(array), typing.style) } else { call })
 }
 
-/// A call that gives one of its arguments, with the type of these.
+/// Builds a call that returns one of its arguments, with the type of the arguments.
 fn choice(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     Ok(match chosen_type(&args, typing)? {
         Some(ty) => labelled(called(func, args), &ty),
@@ -246,7 +246,7 @@ fn make_array(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Res
     })
 }
 
-/// NULL where the two are equal, else the first: DataFusion's own loses rows of outer joins.
+/// Builds NULLIF: NULL if the arguments are equal, otherwise the first. DataFusion's own function loses rows of outer joins.
 fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     let Ok([value, other]) = <[Expr; 2]>::try_from(args) else {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "NULLIF takes two arguments"));
@@ -265,9 +265,9 @@ fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<
         return Ok(called(by_value, vec![value, typing.adapt(other, &SqlType::Numeric(None))?]));
     }
     let (left, right, ty, _) = typing.pair(value.clone(), other, "=")?;
-    // The value is the result as it is, whatever it was turned into to be compared.
+    // The result is the original value, not the form in which it was compared.
     let (value, ty) = if own == SqlType::Unknown { (keys::bare(left.clone()), ty) } else { (value, own) };
-    // The choice has the value twice, and a volatile one must be computed once.
+    // A CASE would contain the value twice, but a volatile value must be computed only once.
     if value.is_volatile() && value == left {
         return choice(func, vec![left, right], typing);
     }
@@ -279,7 +279,7 @@ fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<
         when_then_expr: vec![(Box::new(Expr::IsTrue(Box::new(equal))), Box::new(null))],
         else_expr: Some(Box::new(value)),
     });
-    // A varchar is compared as text and is text then.
+    // A varchar is compared as text, so the result is text.
     Ok(if keys::is_lost(&ty) { labelled(case, &ty) } else { case })
 }
 
@@ -292,7 +292,7 @@ fn placeholders_as(args: Vec<Expr>, typing: &Typing<'_>, ty: &SqlType) -> Result
         .collect()
 }
 
-/// A call with the type that the catalog says its result has.
+/// Gives a call the result type that the catalog declares.
 fn declared(call: Expr, result: Option<SqlType>, typing: &Typing<'_>) -> Result<Expr> {
     let Some(result) = result else { return Ok(call) };
     let ty = typing.of(&call)?;

@@ -1,16 +1,16 @@
-//! Calls within calls that would grow without bound when they are planned.
+//! Limits the nesting of calls whose size would grow exponentially during planning.
 
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use quiver_base::{Error, Result, SqlState};
 use quiver_types::{from_datafusion, to_datafusion};
 
-/// How many calls that planning doubles may stand around an argument: all but the last argument of a coalesce that is not
-/// itself an argument of one, the first of a nullif.
+/// The maximum number of enclosing calls that duplicate an argument during planning. A `coalesce` that is not itself an argument
+/// of one duplicates all but its last argument, and a `nullif` duplicates its first.
 const MAX_DOUBLED: usize = 10;
 
-/// The arguments of a coalesce with those of a coalesce among them in its place, which means the same. Two levels stay as they are
-/// written, as the inner call may be a key of GROUP BY.
+/// Flattens nested `coalesce` calls into one equivalent argument list. Two levels stay as they are written, because the inner
+/// call may be a key of GROUP BY.
 pub(in crate::bind) fn flat_coalesce(args: Vec<Expr>) -> Result<Vec<Expr>> {
     let mut flat = Vec::with_capacity(args.len());
     for arg in args {
@@ -36,7 +36,7 @@ pub(in crate::bind) fn flat_coalesce(args: Vec<Expr>) -> Result<Vec<Expr>> {
     Ok(flat)
 }
 
-/// Refuses a nullif of too many choices within each other: it stands for a choice that has its first argument twice.
+/// Refuses a `nullif` over too many nested CASE expressions, because it expands to a CASE that contains its first argument twice.
 pub(in crate::bind) fn check_nullif(value: &Expr) -> Result<()> {
     check(value, "nullif", MAX_DOUBLED, |expr| matches!(expr, Expr::Case(_)))
 }
@@ -53,7 +53,7 @@ fn check(expr: &Expr, name: &str, most: usize, counts: fn(&Expr) -> bool) -> Res
         .with_hint(format!("The statement nests {name} too deeply; write it in smaller parts.")))
 }
 
-/// The most of what counts on a way down.
+/// The largest number of nodes that pass `counts` on any path from the root to a leaf.
 fn depth(expr: &Expr, counts: fn(&Expr) -> bool) -> Result<usize> {
     let mut inner = 0;
     let visited = expr.apply_children(|child| {

@@ -1,5 +1,5 @@
-//! Brings the arguments of a call and the operands of an operator to the types of the function or operator that PostgreSQL
-//! would choose, and refuses what PostgreSQL has none for. What computes the result is for others to know.
+//! Casts the arguments of a call and the operands of an operator to the types of the overload that PostgreSQL would choose, and
+//! refuses those for which PostgreSQL has none. Other modules choose the implementation.
 
 use crate::bind::legacy::with_varchar_arrays;
 use crate::bind::types::casts::{cast_expr, literal, without_text_label};
@@ -17,7 +17,7 @@ use quiver_types::oids::{type_among, type_of_oid, type_oid};
 use quiver_types::{CastContext, from_datafusion, is_text, is_vector_like, without_modifier};
 use std::sync::Arc;
 
-/// Operands of an operator by its name; as they are if PostgreSQL has no operator of that name.
+/// Coerces the operands of an operator. They stay unchanged if PostgreSQL has no operator with that name.
 pub(in crate::bind) fn operands(
     symbol: &str,
     left: Expr,
@@ -42,7 +42,7 @@ pub(in crate::bind) fn operands(
     }
 }
 
-/// Operators compute with mixed types themselves: only what has no type gets one, and blanks at the end of char(n) go.
+/// Operators handle mixed types themselves, so this only types an untyped operand and removes the padding of `char(n)`.
 fn operand(expr: Expr, from: &SqlType, to: Option<SqlType>, typing: &Typing<'_>) -> Result<Expr> {
     match to.filter(|to| !is_open(type_oid(to))) {
         Some(to) if *from == SqlType::Unknown || is_unpadded(from, &to) => argument(expr, from, &to, typing),
@@ -77,7 +77,7 @@ pub(in crate::bind) fn of_bytes_or_pattern(
     })
 }
 
-/// Whether whatever is of no type is a literal or a parameter, and no expression whose type is just not known here.
+/// Whether every argument of unknown type is a literal or a parameter, rather than an expression whose type is not known here.
 pub(in crate::bind) fn all_untyped(args: &[Expr], types: &[SqlType]) -> bool {
     args.iter().zip(types).all(|(arg, ty)| *ty != SqlType::Unknown || is_untyped(arg))
 }
@@ -88,7 +88,8 @@ pub(in crate::bind) fn undetermined() -> Error {
     Error::new(SqlState::DATATYPE_MISMATCH, message)
 }
 
-/// NULL in place of a call of a strict function with an argument that is; `result` is its type if the catalog says it.
+/// Replaces the call of a strict function with NULL if an argument is NULL. `result` is the result type, if the catalog declares
+/// one.
 pub(in crate::bind) fn strict(call: Expr, result: Option<SqlType>, typing: &Typing<'_>) -> Result<Expr> {
     let is_null = |expr: &Expr| matches!(expr, Expr::Literal(value, _) if value.is_null());
     if !matches!(&call, Expr::ScalarFunction(function) if function.args.iter().any(is_null)) {
@@ -103,23 +104,24 @@ pub(in crate::bind) fn strict(call: Expr, result: Option<SqlType>, typing: &Typi
     }
 }
 
-/// What the arguments of a call have become.
+/// The coerced arguments of a call, and the properties of the chosen overload.
 pub(in crate::bind) struct Resolved {
     pub(in crate::bind) args: Vec<Expr>,
-    /// The type of the result; `None` if PostgreSQL has no such function, or one that follows the arguments.
+    /// The result type; `None` if PostgreSQL has no such function, or if the result type is polymorphic.
     pub(in crate::bind) result: Option<SqlType>,
-    /// Whether the function gives NULL for any argument that is.
+    /// Whether the function returns NULL if any argument is NULL.
     pub(in crate::bind) strict: bool,
-    /// The function itself if it is one of vectors or bit strings.
+    /// The implementation, for a function of vectors or bit strings.
     pub(in crate::bind) function: Option<Arc<ScalarUDF>>,
 }
 
-/// Arguments of a function by its name, and the type of its result; as they are if PostgreSQL has no such name.
+/// Coerces the arguments of a function and finds its result type. They stay unchanged if PostgreSQL has no function with that
+/// name.
 pub(in crate::bind) fn arguments(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Resolved> {
     let args = args.into_iter().map(|arg| typing.settle(arg)).collect::<Vec<_>>();
     let types = args.iter().map(|arg| Ok(without_modifier(&typing.of(arg)?))).collect::<Result<Vec<_>>>()?;
     let oids: Vec<u32> = types.iter().map(type_oid).collect();
-    // Text has both names for it, bytes and bits only one.
+    // For text the function is called `strpos` or `position`; for bytes and bits only `position`.
     let has_position = |ty: &SqlType| *ty == SqlType::Bytea || is_vector_like(ty);
     let name = if name == "strpos" && types.iter().any(has_position) { "position" } else { name };
     let signature = match chosen_function(name, &oids) {
@@ -135,7 +137,7 @@ pub(in crate::bind) fn arguments(name: &str, args: Vec<Expr>, typing: &Typing<'_
     typing.binder.use_function(name, Some(&signature.args));
     let of_vectors = signature.args.iter().chain([&signature.result]).filter_map(|oid| type_of_oid(*oid));
     let of_vectors = of_vectors.into_iter().any(|ty| is_vector_like(&ty));
-    // What takes anything has no form of its own for them.
+    // A function that accepts any type has no special implementation for vectors.
     let function = if of_vectors { extension_function(name) } else { None };
     let mut typed = Vec::with_capacity(args.len());
     for ((mut arg, from), to) in args.into_iter().zip(&types).zip(&signature.args) {
@@ -172,9 +174,9 @@ pub(in crate::bind) fn argument(
         SqlType::Text if *to == SqlType::Text => Ok(without_text_label(arg)),
         from if row_within(to).is_some() && row_within(from).is_none() => typing.cast(arg, to),
         from if is_multi(from) != is_multi(to) && to.is_array() => typing.cast(arg, to),
-        // An array of arrays is of the type of one.
+        // A multidimensional array has the same SQL type as a one-dimensional array.
         from if from == to || type_oid(from) == type_oid(to) => Ok(arg),
-        // The same strings.
+        // These types have the same representation as text.
         SqlType::Varchar(_) | SqlType::Name if *to == SqlType::Text => Ok(arg),
         from => cast_expr(arg, from, to, CastContext::Explicit, typing.style),
     }
@@ -184,7 +186,8 @@ fn listed(types: &[SqlType]) -> String {
     types.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// 42883 unless the engine's function takes the arguments of a call. PostgreSQL's catalog does not have all of these functions.
+/// Raises 42883 unless the engine's function accepts the arguments of a call. Some of these functions are not in PostgreSQL's
+/// catalog.
 pub(in crate::bind) fn check_taken(
     name: &str,
     call: &Expr,
@@ -197,7 +200,7 @@ pub(in crate::bind) fn check_taken(
     }
 }
 
-/// 42883, or 0A000 if PostgreSQL has a function for such a call.
+/// The error 42883, or 0A000 if PostgreSQL has a function for such a call.
 pub(in crate::bind) fn no_function(name: &str, args: &[SqlType]) -> Error {
     let oids: Vec<u32> = args.iter().map(type_oid).collect();
     let is_cast = args.len() == 1 && quiver_parser::is_type_of_postgresql(name);

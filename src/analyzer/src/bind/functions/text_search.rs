@@ -47,7 +47,7 @@ pub(in crate::bind) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) 
         }
         _ => return Ok(None),
     };
-    // A set keeps its call, which has the names of its columns.
+    // A set-returning function keeps its call, which provides the names of its columns.
     if name.ends_with("_list") { Ok(Some(call)) } else { resolve::strict(call, None, typing).map(Some) }
 }
 
@@ -84,7 +84,7 @@ pub(in crate::bind) fn operator(
     let left = resolve::argument(operands[0].clone(), &types[0], to_left, typing)?;
     let right = resolve::argument(operands[1].clone(), &types[1], to_right, typing)?;
     let analyzed = |name, text| configured(name, vec![text], typing);
-    // Indexes look for one form of a match only.
+    // Indexes recognise only one operand order of a match.
     let (name, args) = match name {
         "ts_match_qv" => ("ts_match_vq", vec![right, left]),
         "ts_match_tq" => ("ts_match_vq", vec![analyzed("to_tsvector", left)?, right]),

@@ -16,10 +16,10 @@ use quiver_types::is_text;
 
 const PG_TRGM: &str = "pg_trgm";
 
-/// What an operator makes of a similarity.
+/// How an operator uses a similarity.
 #[derive(Clone, Copy)]
 enum Form {
-    /// Whether it reaches its threshold.
+    /// Tests whether the similarity reaches its threshold.
     Match,
     /// One minus the similarity.
     Distance,

@@ -17,12 +17,12 @@ use quiver_types::oids::{type_of_oid, type_oid};
 use quiver_types::{CastContext, CastStyle, is_vector_like, without_modifier};
 use std::sync::Arc;
 
-/// Whether PostgreSQL casts unasked.
+/// Whether PostgreSQL has an implicit cast between two types.
 fn is_implicit(from: &SqlType, to: &SqlType) -> bool {
     can_coerce(type_oid(from), type_oid(to), Reach::Implicit)
 }
 
-/// An operator between settled operands; gives them back if it is none of vectors and bit strings.
+/// Resolves an operator on vectors or bit strings. For any other operator, the operands are handed back.
 pub(in crate::bind) fn operator_call(
     symbol: &str,
     left: Expr,
@@ -85,7 +85,7 @@ pub(in crate::bind) fn check_aggregate(name: &str, args: &[Expr], typing: &Typin
 
 /// Refuses an aggregate of types that PostgreSQL has none for.
 pub(in crate::bind) fn check_signature(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<()> {
-    // Its arguments come in another order here.
+    // These aggregates take their arguments in a different order here than in PostgreSQL's catalog.
     if name.starts_with("percentile") || name == "count" {
         return Ok(());
     }
@@ -117,7 +117,7 @@ pub(in crate::bind) fn comparison(
     let (left, right) = (argument(left, &a, &ty, typing)?, argument(right, &b, &ty, typing)?);
     let canonical = !matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_));
     if canonical && matches!(op, Operator::Eq | Operator::NotEq) {
-        // Equal bytes are equal values: an equality that joins and scans can use.
+        // Equal values have equal bytes, so this is a plain equality that joins and scans can use.
         return Ok(Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right))));
     }
     let word = match op {
@@ -135,7 +135,7 @@ pub(in crate::bind) fn comparison(
     call(&name, vec![left, right])
 }
 
-/// Values of one column of a result or one list: all of one type, modifiers left out where they differ.
+/// Brings the values of one result column or one list to a common type, without modifiers if these differ.
 pub(in crate::bind) fn alike(exprs: Vec<Expr>, typing: &Typing<'_>) -> Result<Vec<Expr>> {
     let types = typing.all_of(&exprs)?;
     let Some(first) = types.iter().find(|ty| is_vector_like(ty)) else { return Ok(exprs) };
@@ -160,18 +160,18 @@ pub(in crate::bind) fn alike(exprs: Vec<Expr>, typing: &Typing<'_>) -> Result<Ve
     exprs.into_iter().zip(&types).map(cast).collect()
 }
 
-/// The sort key of a window, whose frames want text.
+/// Converts the sort key of a window to a type that DataFusion's frames support.
 pub(in crate::bind) fn frame_key(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
     match typing.of(&expr)? {
         ty if is_vector_like(&ty) => call("order_key_text", vec![expr]),
-        // Texts of them sort as they do.
+        // UUIDs sort in the same order as their text forms.
         SqlType::Uuid => typing.cast(expr, &SqlType::Text),
         SqlType::Bytea => typing.call("encode", vec![expr, crate::bind::build::untyped("hex")]),
         SqlType::Money => Ok(expr),
         ty if ty.is_specialized() || matches!(ty, SqlType::Tsvector | SqlType::Hstore) => {
             frame_key(labelled(expr, &SqlType::Bytea), typing)
         }
-        // Microseconds, since the engine knows no frames of times.
+        // DataFusion has no frames over times, so microseconds are used.
         SqlType::Time(_) => Ok(Expr::Cast(Cast::new(Box::new(expr), DataType::Int64))),
         _ => Ok(expr),
     }
@@ -185,7 +185,7 @@ pub(in crate::bind) fn badly_sorted(order: &[Sort], typing: &Typing<'_>) -> Resu
     Ok(types.into_iter().find(unsorted))
 }
 
-/// A sort key: as it is, or bytes that sort as PostgreSQL sorts the values.
+/// Returns a sort key unchanged, or as bytes that sort as PostgreSQL sorts the values.
 pub(in crate::bind) fn sort_key(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
     match is_vector_like(&typing.of(&expr)?) {
         true => call("order_key", vec![expr]),

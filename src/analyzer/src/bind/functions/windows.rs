@@ -1,4 +1,4 @@
-//! Window functions whose arguments and keys are analysed, and the frames that a function of ours computes in place of the engine.
+//! Resolves window functions with analysed arguments and keys, and builds the frames that Quiver computes in place of DataFusion.
 
 use super::{aggregates, vectors};
 use crate::bind::types::keys;
@@ -15,7 +15,7 @@ use quiver_functions::{
 };
 use quiver_types::{from_datafusion, is_float, is_integer, is_number, without_modifier};
 
-/// The call of a window function over the engine's frame, or over one of ours.
+/// Builds the call of a window function, over DataFusion's frame or over one that Quiver computes.
 pub(in crate::bind) fn typed(
     mut function: WindowFunction,
     frame: Option<OwnFrame>,
@@ -83,7 +83,7 @@ fn has_plain_arguments(name: &str, args: &[Expr]) -> bool {
     }
 }
 
-/// Counts are integers. A default is of one type with the value that it stands for.
+/// Coerces counts to integers, and gives a default the same type as the value that it replaces.
 fn typed_arguments(name: &str, args: &mut [Expr], typing: &Typing<'_>) -> Result<()> {
     if let ("lag" | "lead", [value, _, default]) = (name, &mut *args) {
         let mut both = typing.unify(vec![std::mem::take(value), std::mem::take(default)], name)?.into_iter();
@@ -95,15 +95,15 @@ fn typed_arguments(name: &str, args: &mut [Expr], typing: &Typing<'_>) -> Result
     Ok(())
 }
 
-/// A frame with the expressions that it is computed of.
+/// A frame, with the expressions from which it is computed.
 pub(in crate::bind) struct OwnFrame {
     frame: Frame,
-    /// The sort key of a RANGE, and the offsets that there are.
+    /// The sort key of a RANGE frame, followed by any offsets.
     args: Vec<Expr>,
 }
 
 impl OwnFrame {
-    /// A frame of RANGE over its one sort key, or of ROWS without one.
+    /// Creates a RANGE frame over a single sort key, or a ROWS frame if there is no key.
     pub(in crate::bind) fn new(
         start: Edge,
         end: Edge,
@@ -155,7 +155,7 @@ impl OwnFrame {
         OwnFrame { frame: Frame { counts_groups, exclusion, ..self.frame }, ..self }
     }
 
-    /// The function over this frame. One that looks at no frame stays as it is.
+    /// Evaluates a function over this frame. A function that ignores frames is returned unchanged.
     fn around(mut self, function: WindowFunction, typing: &Typing<'_>) -> Result<WindowFunction> {
         let WindowFunction { fun, params } = function;
         if self.frame.counts_groups || self.frame.exclusion.is_some() {
@@ -178,7 +178,7 @@ impl OwnFrame {
     }
 }
 
-/// What is added to a sort key of a type.
+/// The type of a RANGE offset for a sort key of this type.
 fn offset_type(key: &SqlType) -> Result<SqlType> {
     Ok(match key {
         key if is_integer(key) => SqlType::Int8,
@@ -204,7 +204,7 @@ fn unsupported(key: &SqlType, offset: Option<&SqlType>) -> Error {
     }
 }
 
-/// Arguments as an aggregate takes them: the engine casts those of its own window functions only.
+/// Casts the arguments to the types that an aggregate accepts. DataFusion does this only for its own window functions.
 fn accepted(aggregate: &AggregateUDF, args: &[Expr], typing: &Typing<'_>) -> Result<Vec<Expr>> {
     let fields = args.iter().map(|arg| Ok(arg.to_field(typing.schema)?.1)).collect::<DfResult<Vec<_>>>();
     let fields = fields.map_err(from_datafusion)?;

@@ -90,7 +90,7 @@ fn compare(typing: &Typing<'_>, left: Expr, op: Operator, right: Expr) -> Result
         return comparison(op, left, right, typing);
     }
     let (left, right, a, b) = typing.pair(left, right, &op.to_string())?;
-    // An oid beside an integer or another kind of oid: both are carried by bigint.
+    // An oid is compared with an integer or another kind of oid as a bigint.
     if is_oid(&a) != is_oid(&b) && is_number(&b) {
         let right = cast_expr(right, &b, &SqlType::Int8, CastContext::Explicit, typing.style)?;
         return Ok(native(left, op, right));
@@ -99,7 +99,7 @@ fn compare(typing: &Typing<'_>, left: Expr, op: Operator, right: Expr) -> Result
         let left = cast_expr(left, &a, &SqlType::Int8, CastContext::Explicit, typing.style)?;
         return Ok(native(left, op, right));
     }
-    // What a join knows of its keys goes by their bits.
+    // A join compares float keys by their bits.
     let has_rows = |expr: &Expr| expr.any_column_refs() || expr.contains_outer();
     if op == Operator::Eq && is_float(&a) && is_float(&b) && has_rows(&left) && has_rows(&right) {
         let key = |expr| Expr::ScalarFunction(one_zero(expr));
@@ -108,7 +108,7 @@ fn compare(typing: &Typing<'_>, left: Expr, op: Operator, right: Expr) -> Result
     Ok(native(left, op, right))
 }
 
-/// The operands of `^`: numerics if one is and none is a float, doubles otherwise.
+/// Coerces the operands of `^`: to numerics if one is a numeric and neither is a float, and to doubles otherwise.
 fn powers(typing: &Typing<'_>, left: Expr, right: Expr) -> Result<(Expr, Expr)> {
     let (left, right, a, b) = typing.pair(left, right, "^")?;
     if !is_number(&a) || !is_number(&b) {
@@ -153,7 +153,7 @@ fn arithmetic(typing: &Typing<'_>, left: Expr, symbol: &'static str, right: Expr
     temporal(typing, (left, &a), symbol, (right, &b))
 }
 
-/// A time an interval later or earlier.
+/// Adds an interval to a time, or subtracts it.
 fn moved(typing: &Typing<'_>, symbol: &str, ty: &SqlType, time: Expr, step: Expr) -> Expr {
     let symbol = if symbol == "-" { "-" } else { "+" };
     call(quiver_functions::interval_math(symbol, ty, typing.style.input.time_zone), vec![time, step])
@@ -236,7 +236,7 @@ fn concat(typing: &Typing<'_>, left: Expr, right: Expr) -> Result<Expr> {
     match (&a, &b) {
         (SqlType::Array(item), other) | (other, SqlType::Array(item)) => {
             let array = SqlType::Array(item.clone());
-            // Numbers of two types meet in the wider, arrays of them too.
+            // Numbers of two types are converted to the wider type, and so are arrays of them.
             let both = match other {
                 SqlType::Array(other) => wider((**item).clone(), (**other).clone()),
                 other => wider((**item).clone(), other.clone()),
@@ -342,7 +342,7 @@ fn json(typing: &Typing<'_>, op: &Op, left: Expr, right: Expr) -> Result<Expr> {
     Ok(call(quiver_functions::json_operator(&symbol)?, vec![left, right]))
 }
 
-/// What an untyped operand of arithmetic becomes.
+/// The type that an untyped operand of an arithmetic operator takes.
 fn unknown_operand(other: &SqlType, symbol: &str) -> SqlType {
     match other {
         SqlType::Timestamp(_) | SqlType::Timestamptz(_) if symbol == "+" => SqlType::Interval(None),
@@ -352,7 +352,7 @@ fn unknown_operand(other: &SqlType, symbol: &str) -> SqlType {
     }
 }
 
-/// How an operator that vectors or bit strings have is written.
+/// The symbol of an operator that vectors or bit strings have.
 fn symbol(op: &Op) -> Option<&str> {
     Some(match op {
         Op::Plus => "+",
@@ -374,7 +374,7 @@ fn symbol(op: &Op) -> Option<&str> {
     })
 }
 
-/// The operators that compare texts byte by byte, as all comparisons here do.
+/// Maps an operator that compares text byte by byte to the plain comparison, which does the same.
 fn by_bytes(symbol: &str) -> Option<Operator> {
     Some(match symbol {
         "~<~" => Operator::Lt,
@@ -385,7 +385,7 @@ fn by_bytes(symbol: &str) -> Option<Operator> {
     })
 }
 
-/// `OPERATOR(pg_catalog.~)`.
+/// Finds the operator that is named in a form such as `OPERATOR(pg_catalog.~)`.
 fn by_name(name: &str) -> Option<Op> {
     Some(match name {
         "=" => Op::Eq,

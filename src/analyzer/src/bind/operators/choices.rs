@@ -1,5 +1,5 @@
-//! Several values of one type, as CASE, COALESCE, VALUES and UNION want them. Where it is known which value is chosen, that one stands
-//! for the whole, with its own length.
+//! Brings several values to a common type, as CASE, COALESCE, VALUES and UNION require. If the chosen value is known in advance,
+//! it replaces the whole expression and keeps its own length.
 
 use crate::bind::build::{boxed, contains};
 use crate::bind::functions::vectors::alike;
@@ -19,7 +19,7 @@ use quiver_types::{
 };
 
 impl Typing<'_> {
-    /// Brings several expressions to one type, as CASE, COALESCE, VALUES and UNION do; 42804 in the name of `construct`.
+    /// Brings several expressions to a common type, as CASE, COALESCE, VALUES and UNION do. The error 42804 names `construct`.
     pub(crate) fn unify(&self, exprs: Vec<Expr>, construct: &str) -> Result<Vec<Expr>> {
         let exprs = exprs.into_iter().map(|expr| self.settle(expr)).collect::<Vec<_>>();
         let types = self.all_of(&exprs)?;
@@ -28,7 +28,7 @@ impl Typing<'_> {
             let to = if types.iter().all(|ty| *ty == target) { target } else { without_modifier(&target) };
             return exprs.into_iter().map(|expr| self.cast(expr, &to)).collect();
         }
-        // Strings of different lengths meet in one of any length.
+        // The common type of strings of different lengths has no length limit.
         let strings = |ty: &SqlType| matches!(ty, SqlType::Varchar(_) | SqlType::Bpchar(_));
         let null = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Null, _));
         let may_be_null = construct == "COALESCE";
@@ -37,7 +37,7 @@ impl Typing<'_> {
         if strings(&target) && !one_length {
             target = without_modifier(&target);
         }
-        // Numerics of different types meet in the one in which each value keeps its scale.
+        // The common type of different numerics is the one in which each value keeps its scale.
         if rounds_by_modifier(&target)
             && !exprs.iter().zip(&types).all(|(expr, ty)| *ty == target || null(expr))
         {
@@ -65,7 +65,7 @@ impl Typing<'_> {
     }
 }
 
-/// The type in which values of these types meet, with the modifier of the first of it.
+/// The common type of these types, with the modifier of its first occurrence.
 pub(in crate::bind) fn meeting(types: &[SqlType], construct: &str) -> Result<SqlType> {
     let oids: Vec<u32> = types.iter().map(type_oid).collect();
     let named = |oid: u32| types[oids.iter().position(|it| *it == oid).unwrap_or(0)].clone();
@@ -99,7 +99,7 @@ pub(in crate::bind) fn is_null(expr: &Expr) -> bool {
     matches!(expr, Expr::Literal(value, _) if value.is_null())
 }
 
-/// A value that is always chosen, as it was before it met the others if only its length differs.
+/// Returns a value that is always chosen. If the conversion to the common type changed only its length, the original is used.
 pub(in crate::bind) fn chosen(own: Expr, met: Expr, typing: &Typing<'_>) -> Result<Expr> {
     let same = without_modifier(&typing.of(&own)?) == without_modifier(&typing.of(&met)?);
     Ok(if same { own } else { met })
@@ -113,7 +113,7 @@ struct Branch {
     own: Expr,
 }
 
-/// Branches without those that are never taken; the one if the first is taken always.
+/// Removes the branches that are never taken. If the first remaining branch is always taken, it is returned alone as `Err`.
 fn reachable(branches: Vec<Branch>) -> std::result::Result<Vec<Branch>, Box<Branch>> {
     let never = |when: &Expr| match when {
         Expr::Literal(ScalarValue::Boolean(value), _) => !value.unwrap_or(false),
@@ -128,7 +128,7 @@ fn reachable(branches: Vec<Branch>) -> std::result::Result<Vec<Branch>, Box<Bran
     }
 }
 
-/// The arguments of COALESCE brought to one type, and what it always gives, if that is a constant.
+/// Brings the arguments of COALESCE to a common type. Also returns the result, if it is a known constant.
 pub(in crate::bind) fn coalesced(args: Vec<Expr>, typing: &Typing<'_>) -> Result<(Vec<Expr>, Option<Expr>)> {
     let first = args.iter().position(|arg| !is_null(arg));
     let own = first.map(|at| typing.settle(args[at].clone()));
@@ -149,7 +149,7 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
     for (when, then) in when_then_expr {
         let when = match expr {
             Some(_) => *when,
-            // NULL is not true, which DataFusion forgets of nested ones.
+            // A NULL condition is not true, which DataFusion overlooks in nested expressions.
             None => match typing.adapt(*when, &SqlType::Bool)? {
                 when @ (Expr::Case(_) | Expr::ScalarFunction(_)) => Expr::IsTrue(boxed(when)),
                 when => when,
@@ -158,7 +158,7 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
         whens.push(when);
         results.push(*then);
     }
-    // What stands last is the first to say the type.
+    // The ELSE result comes first when the common type is chosen.
     let has_else = else_expr.is_some();
     results.splice(..0, else_expr.map(|result| *result));
     let mut own = results.iter().map(|it| typing.settle(it.clone())).collect::<Vec<_>>();
@@ -231,7 +231,7 @@ fn compared_operand(
         if operand.is_volatile() { with_type_of_numbers(operand, branches, typing)? } else { operand };
     for (when, _) in branches.iter_mut() {
         let (mut form, mut value, ..) = typing.pair(operand.clone(), std::mem::take(when), "=")?;
-        // The engine looks floats up by their bits, of which zero has two.
+        // DataFusion looks floats up by their bits, and zero has two bit patterns.
         match typing.of(&form)? {
             SqlType::Float4 | SqlType::Float8 => {
                 [form, value] = [form, value].map(|it| Expr::ScalarFunction(one_zero(it)));
@@ -244,7 +244,7 @@ fn compared_operand(
         **when = value;
         forms.push(form);
     }
-    // DataFusion looks constant branches up in a table, which has no keys of a fixed size.
+    // DataFusion looks constant branches up in a table that does not support fixed-size keys.
     let has_fixed_size = !operand.is_volatile() && typing.of(&operand)? == SqlType::Uuid;
     if !has_fixed_size && forms.iter().all(|form| *form == forms[0]) {
         return Ok(forms.pop());
@@ -255,7 +255,7 @@ fn compared_operand(
     Ok(None)
 }
 
-/// Arrays whose items say what they are in some and not in others, all of one Arrow type.
+/// Gives arrays the same Arrow type when only some of them have labelled items.
 fn alike_arrays(exprs: Vec<Expr>, typing: &Typing<'_>) -> Result<Vec<Expr>> {
     let types = exprs.iter().map(|expr| typing.of(expr)).collect::<Result<Vec<_>>>()?;
     let Some(array) = types.iter().find(|ty| matches!(ty, SqlType::Array(_)) && needs_label(ty)) else {
@@ -280,7 +280,7 @@ fn alike_arrays(exprs: Vec<Expr>, typing: &Typing<'_>) -> Result<Vec<Expr>> {
     exprs.into_iter().zip(&types).map(label).collect()
 }
 
-/// 0A000 for a set-returning function among the operands of a construct that evaluates only some of them.
+/// Raises 0A000 for a set-returning function in a construct that evaluates only some of its operands.
 pub(in crate::bind) fn refuse_sets(operand: &Expr, construct: &str) -> Result<()> {
     if !contains(operand, |part| matches!(part, Expr::Unnest(_))) {
         return Ok(());

@@ -56,7 +56,7 @@ impl Typing<'_> {
         if a != b && [&a, &b].contains(&&SqlType::Citext) {
             return self.pair(self.cast(left, &SqlType::Text)?, self.cast(right, &SqlType::Text)?, operator);
         }
-        // Beside a `char(n)`, the blanks at the end of a text count and those of a varchar do not.
+        // Against a `char(n)`, trailing blanks are significant in a text but not in a varchar.
         let (left, right) = match [&a, &b].iter().any(|ty| matches!(ty, SqlType::Bpchar(_))) {
             true => (left, right),
             false => (without_text_label(left), without_text_label(right)),
@@ -97,7 +97,7 @@ impl Typing<'_> {
             return self.pair(self.cast(left, &both)?, self.cast(right, &both)?, operator);
         }
         if a != b && is_moment(&a) && is_moment(&b) {
-            // The engine's own way goes through nanoseconds, which end in 2262.
+            // DataFusion would convert both to nanoseconds, whose range ends in 2262.
             let both = wider(a, b);
             let (left, right) =
                 (date_bounds::as_bound(left, &both, self)?, date_bounds::as_bound(right, &both, self)?);
@@ -110,7 +110,7 @@ impl Typing<'_> {
         if let Some((left, right)) = keys::both(&left, &right, operator, (&a, &b)) {
             return Ok((left, right, a, b));
         }
-        // Beside a `char(n)` a varchar is one, and a text is none.
+        // Against a `char(n)`, a varchar is treated as `char(n)`, but a text is not.
         let padded = |ty: &SqlType| matches!(ty, SqlType::Bpchar(_));
         let like = |expr: Expr, ty: SqlType, other: bool| match ty {
             SqlType::Varchar(_) if other => {

@@ -1,4 +1,4 @@
-//! IN, LIKE and SIMILAR TO, their operands brought to one type.
+//! Builds IN, LIKE and SIMILAR TO, with their operands brought to a common type.
 
 use super::comparison::is_moment;
 use crate::bind::build::{boxed, call, untyped};
@@ -18,7 +18,7 @@ use quiver_types::{is_float, is_number, is_text, without_modifier};
 /// The longest chain of conditions. DataFusion walks a chain recursively, and finds the types of all its operands for each link.
 const CHAIN_MAX: usize = 4;
 
-/// All conditions as one, in their order.
+/// Combines conditions into one, keeping their order.
 pub(in crate::bind) fn in_turns(mut tests: Vec<Expr>, join: fn(Vec<Expr>) -> Option<Expr>) -> Option<Expr> {
     while tests.len() > CHAIN_MAX {
         tests = tests.chunks(CHAIN_MAX).filter_map(|some| join(some.to_vec())).collect();
@@ -26,8 +26,8 @@ pub(in crate::bind) fn in_turns(mut tests: Vec<Expr>, join: fn(Vec<Expr>) -> Opt
     join(tests)
 }
 
-/// `IN` of a list, among numbers or points in time as PostgreSQL takes it apart: constants become of one type with the operand, as items of one array;
-/// every item that reads a column is compared by itself.
+/// Builds `IN` over a list. Numbers and points in time are split as in PostgreSQL: the constants get a common type with the
+/// operand, like the items of one array, and each item that reads a column is compared separately.
 pub(in crate::bind) fn in_list(list: InList, typing: &Typing<'_>) -> Result<Expr> {
     let own = typing.of(&list.expr)?;
     if matches!(own, SqlType::Bpchar(_)) {
@@ -53,7 +53,7 @@ pub(in crate::bind) fn in_list(list: InList, typing: &Typing<'_>) -> Result<Expr
     Ok(all.unwrap_or_else(|| literal(ScalarValue::Boolean(Some(negated)), &SqlType::Bool)))
 }
 
-/// Several constants beside a `char(n)` become `char` too, where one alone would be a text that it is compared with.
+/// Converts several constants that are compared with a `char(n)` to `char`. A single constant would be compared as text.
 fn padded_items(list: InList, typing: &Typing<'_>) -> Result<InList> {
     let items = list.list.into_iter().map(|item| typing.settle(item)).collect::<Vec<_>>();
     let several = items.iter().filter(|item| !item.any_column_refs()).count() > 1;
@@ -64,7 +64,7 @@ fn padded_items(list: InList, typing: &Typing<'_>) -> Result<InList> {
     Ok(InList { list: items.into_iter().map(padded).collect::<Result<_>>()?, ..list })
 }
 
-/// Numbers, or points in time, as the widest type among them and `own`.
+/// Casts numbers, or points in time, to the widest type among them and `own`.
 fn alike(items: Vec<Expr>, own: SqlType, typing: &Typing<'_>) -> Result<Vec<Expr>> {
     let types = typing.all_of(&items)?;
     let known = types.iter().filter(|ty| **ty != SqlType::Unknown);
@@ -86,7 +86,7 @@ pub(in crate::bind) fn within(list: InList, typing: &Typing<'_>) -> Result<Expr>
         return Ok(list);
     }
     if matches!(typing.of(&expr)?, SqlType::Vector(_) | SqlType::Halfvec(_)) {
-        // Arrow's kernels look no lists up in lists.
+        // Arrow's kernels cannot search a list for a value that is itself a list.
         let equal = |item| vectors::comparison(Operator::Eq, (*expr).clone(), typing.settle(item), typing);
         let tests = list.into_iter().map(equal).collect::<Result<Vec<_>>>()?;
         let any = any_of(tests);
@@ -102,7 +102,7 @@ pub(in crate::bind) fn within(list: InList, typing: &Typing<'_>) -> Result<Expr>
         }
     }
     let test = |(mut operand, mut items): (Expr, Vec<Expr>)| {
-        // The engine looks floats up by their bits, of which zero has two.
+        // DataFusion looks floats up by their bits, and zero has two bit patterns.
         if is_float(&typing.of(&operand)?) && !items.iter().all(is_other_than_zero) {
             let one_zero = |value| Expr::ScalarFunction(one_zero(value));
             items = items.into_iter().map(one_zero).collect();
@@ -166,7 +166,7 @@ fn like_pattern(like: Like, escape: Option<Expr>, typing: &Typing<'_>) -> Result
     let (expr, pattern) = (text(expr)?, text(pattern)?);
     let ty = typing.of(&pattern)?;
     let mut pattern = without_text_label(typing.without_padding(pattern, ty)?.0);
-    // The engine knows the backslash alone.
+    // DataFusion supports only the backslash as the escape character.
     if let Some(escape) = escape {
         pattern = call(like_escape(), vec![pattern, escape_of_type(escape, &SqlType::Text, typing)?]);
     }

@@ -1,4 +1,4 @@
-//! Days beside points in time: compared as their first instant, also those that are further away than timestamps go.
+//! Compares dates with timestamps. A date counts as its first instant, even if it is outside the range of timestamps.
 
 use crate::bind::types::casts::literal;
 use crate::bind::types::typing::Typing;
@@ -9,7 +9,7 @@ use quiver_base::{Result, SqlType};
 use quiver_functions::{beyond_timestamps, first_instant};
 use quiver_types::calendar::DAY_US;
 
-/// A day as an operand of a comparison of timestamps; whatever else is cast.
+/// Converts a date to an operand of a timestamp comparison. Values of other types are cast.
 pub(in crate::bind) fn as_bound(expr: Expr, to: &SqlType, typing: &Typing<'_>) -> Result<Expr> {
     if typing.of(&expr)? != SqlType::Date {
         return typing.cast(expr, to);

@@ -1,4 +1,4 @@
-//! `+ - * / %` of two numbers.
+//! The arithmetic operators `+ - * / %` on two numbers.
 
 use crate::bind::build::{call, native};
 use crate::bind::types::typing::Typing;
@@ -7,7 +7,7 @@ use datafusion::logical_expr::{Expr, Operator};
 use quiver_base::{Result, SqlType};
 use quiver_types::{is_float, is_integer};
 
-/// The operands with their types.
+/// Builds an arithmetic operation from the operands and their types.
 pub(in crate::bind) fn computed(
     typing: &Typing<'_>,
     (left, a): (Expr, &SqlType),

@@ -20,7 +20,7 @@ pub(in crate::bind) fn applies(a: &SqlType, b: &SqlType) -> bool {
     }
 }
 
-/// The neighbours that stand for the right and for the left operand of an operator; `None` if it is no comparison.
+/// The neighbours that replace the right and the left operand of an operator; `None` if it is not a comparison.
 pub(in crate::bind) fn neighbours(operator: &str) -> Option<(Neighbour, Neighbour)> {
     match operator {
         "=" | "<>" | "!=" => Some((Neighbour::Equal, Neighbour::Equal)),
@@ -30,7 +30,7 @@ pub(in crate::bind) fn neighbours(operator: &str) -> Option<(Neighbour, Neighbou
     }
 }
 
-/// Both operands in one form.
+/// Converts both operands to the same form.
 pub(in crate::bind) fn compared(
     (left, a): (Expr, &SqlType),
     (of_right, of_left): (Neighbour, Neighbour),
@@ -42,7 +42,8 @@ pub(in crate::bind) fn compared(
     })
 }
 
-/// Greater for the better anchor. A column may have an index, and fixed-width values are the fastest to compare.
+/// Ranks an operand as an anchor; higher is better. A column may have an index, and fixed-width values are the fastest to
+/// compare.
 fn preference(operand: &Expr, ty: &SqlType) -> impl Ord + use<> {
     let is_column = matches!(operand, Expr::Column(_));
     let kind = match ty {
@@ -62,7 +63,7 @@ pub(in crate::bind) fn anchor(value: Expr, ty: &SqlType, beside: Neighbour) -> E
     }
 }
 
-/// What stands for a value beside an anchor of the type `anchor`.
+/// The expression that replaces a value in a comparison with an anchor of the type `anchor`.
 pub(in crate::bind) fn neighbour(value: Expr, neighbour: Neighbour, anchor: &SqlType) -> Result<Expr> {
     let ty = if is_integer(anchor) { &INTEGER } else { anchor };
     let Expr::Literal(constant, _) = &value else {

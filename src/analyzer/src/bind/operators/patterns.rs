@@ -1,4 +1,4 @@
-//! Operators that match texts with patterns: `~`, `~~` and their kin.
+//! The pattern matching operators: `~`, `~~` and their variants.
 
 use crate::bind::build::{call, native};
 use crate::bind::types::casts;
@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Expr, Operator};
 use quiver_base::{Result, SqlType};
 use quiver_types::is_text;
 
-/// Both operands as texts; 42883 if one is none.
+/// Coerces both operands to text. Raises 42883 if one is not a string.
 fn text_pair(typing: &Typing<'_>, left: Expr, right: Expr, symbol: &str) -> Result<(Expr, Expr)> {
     let left = typing.adapt(typing.settle(left), &SqlType::Text)?;
     let right = typing.adapt(typing.settle(right), &SqlType::Text)?;
@@ -22,7 +22,7 @@ fn text_pair(typing: &Typing<'_>, left: Expr, right: Expr, symbol: &str) -> Resu
     Ok((left, right))
 }
 
-/// `~` and its kin.
+/// Builds `~` or one of its variants.
 pub(in crate::bind) fn regex(
     typing: &Typing<'_>,
     left: Expr,
@@ -34,7 +34,7 @@ pub(in crate::bind) fn regex(
     let (left, right) = text_pair(typing, left, right, symbol)?;
     if let Expr::Literal(ScalarValue::Utf8(Some(pattern)), _) = &right {
         quiver_functions::check_pattern(pattern)?;
-        // What begins with a text can be looked up, as what is equal to one.
+        // A pattern that is a literal prefix or a whole literal can use an index lookup.
         let plain = quiver_functions::plain_pattern(pattern).filter(|_| !symbol.ends_with('*'));
         if let (Some((text, is_whole)), SqlType::Text | SqlType::Varchar(_) | SqlType::Name) =
             (plain, typing.of(&left)?)
@@ -52,7 +52,7 @@ pub(in crate::bind) fn regex(
     Ok(call(quiver_functions::regex_operator(symbol), vec![left, right]))
 }
 
-/// LIKE and its kin as operators.
+/// Builds the operator form of LIKE or one of its variants.
 pub(in crate::bind) fn like(
     typing: &Typing<'_>,
     left: Expr,

@@ -19,11 +19,12 @@ use quiver_functions::{Quantifier, compare_array, each_item, grouping_key};
 use quiver_types::{CastContext, cast_array, from_datafusion, is_vector_like, without_modifier};
 use std::sync::Arc;
 
-/// `ARRAY[…]` of so many constants and parameters is compared as IN of them; longer ones become one constant.
+/// An `ARRAY[…]` with at most this many constants and parameters is compared as an IN list. A longer one becomes a single
+/// constant.
 const WRITTEN_MAX: usize = 20;
 
-/// `x = ANY (array)`: an array of constants is IN, which storage can look up; so is one that is the same for all rows, once it is known;
-/// anything else is computed.
+/// Builds `x = ANY (array)`. An array of constants becomes IN, which storage can look up. So does an array that is the same for
+/// all rows, once its value is known. Any other array is evaluated for each row.
 pub(in crate::bind) fn quantified(
     left: Expr,
     operator: &str,
@@ -89,7 +90,7 @@ pub fn equals_one_of(column: Expr, list: Expr, ty: &SqlType) -> Expr {
 
 /// Values of a column as one array, with the array's type. The values must be in the form that unique keys hold.
 pub fn list_of_keys(values: &ArrayRef, ty: &SqlType) -> Result<(ScalarValue, SqlType)> {
-    // Numbers with a scale of their own are carried by another type than those without.
+    // Numerics with a declared scale have a different Arrow type from those without.
     let any_length = without_modifier(ty);
     let ty = if any_length.arrow_type() == *values.data_type() { any_length } else { ty.clone() };
     let field = Arc::new(ty.field("item", true));
@@ -121,7 +122,7 @@ pub(in crate::bind) fn long_list(
     let (values, item) = match typing.of(&list[0])? {
         SqlType::Unknown => {
             let item = without_modifier(&operand_type(&own));
-            // The usual way says which one is wrong.
+            // The general path reports which item is invalid.
             let Ok(read) = cast_array(&values, &SqlType::Unknown, &item, CastContext::Explicit, typing.style)
             else {
                 return Ok(None);
@@ -138,10 +139,10 @@ pub(in crate::bind) fn long_list(
     Ok(Some(is_one_of(left, right, negated)))
 }
 
-/// What the items of an array are.
+/// The item type of an array.
 fn item_type(array: &SqlType) -> Result<SqlType> {
     Ok(match array {
-        // An array of arrays has the items of these.
+        // A multidimensional array has the item type of its inner arrays.
         SqlType::Array(item) => match item.as_ref() {
             SqlType::Array(_) => item_type(item)?,
             item => item.clone(),
@@ -157,7 +158,7 @@ fn item_type(array: &SqlType) -> Result<SqlType> {
     })
 }
 
-/// The operand and the array as a comparison of the operand with one item would have the two.
+/// Converts the operand and the array to the types that a comparison of the operand with one item would use.
 fn comparable(
     left: Expr,
     right: Expr,
@@ -182,7 +183,7 @@ fn comparable(
     }
     let carried = |expr: &Expr| expr.get_type(typing.schema).map_err(from_datafusion);
     let (own, other) = (carried(&left)?, carried(&each)?);
-    // As the engine does for two operands.
+    // This is the coercion that DataFusion applies to two operands.
     if !is_vector_like(item)
         && !own.equals_datatype(&other)
         && let Some(both) = comparison_coercion(&own, &other)

@@ -1,4 +1,4 @@
-//! Rows as values: made, taken apart, tested for NULL, and compared field by field.
+//! Row values: construction, field access, NULL tests, and comparison field by field.
 
 use crate::bind::build::{boxed, call};
 use crate::bind::types::casts::literal;
@@ -11,8 +11,8 @@ use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_functions::{make_row, row_field, row_is_null, row_values};
 use quiver_types::{from_datafusion, holds_numerics};
 
-/// A row of named values, with the oid of its type if that is a relation's. `may_be_absent`: it is NULL where all its values are,
-/// as for the side of an outer join that has no row.
+/// Builds a row of named values. `oid` is its type, if that is a relation's row type. With `may_be_absent`, the row is NULL if
+/// all its values are, as on the side of an outer join that has no match.
 pub(in crate::bind) fn row(
     columns: Vec<(String, Expr)>,
     oid: Option<u32>,
@@ -26,7 +26,7 @@ pub(in crate::bind) fn row(
                 let message = format!("could not determine data type of parameter {id}");
                 return Err(Error::new(SqlState::INDETERMINATE_DATATYPE, message));
             }
-            // An untyped literal stays one, as clients that read rows in their binary form see.
+            // An untyped literal stays untyped, which is visible to clients that read rows in binary form.
             Expr::Literal(value @ (ScalarValue::Null | ScalarValue::Utf8(_)), None) => literal(
                 value.cast_to(&SqlType::Unknown.arrow_type()).map_err(from_datafusion)?,
                 &SqlType::Unknown,
@@ -68,7 +68,7 @@ pub(in crate::bind) fn with_noted_literals(row: Expr, to: &SqlType, typing: &Typ
     anonymous_row(values.collect::<Result<_>>()?, typing)
 }
 
-/// `(row).name`. Of a row that is written out it is the value itself.
+/// Builds `(row).name`. For a row constructor, this is the field's own expression.
 pub(in crate::bind) fn field(row: Expr, name: &str, typing: &Typing<'_>) -> Result<Expr> {
     let ty = typing.of(&row)?;
     if !matches!(ty, SqlType::Record(_)) {
@@ -102,7 +102,7 @@ pub(in crate::bind) fn fields(row: Expr, typing: &Typing<'_>) -> Result<Vec<(Str
         .collect())
 }
 
-/// `x IS NULL` and `x IS NOT NULL` of a row, which ask about its fields; `None` of other values.
+/// Builds `x IS NULL` or `x IS NOT NULL` for a row, which tests its fields. Returns `None` for other values.
 pub(in crate::bind) fn null_test(value: &Expr, negated: bool, typing: &Typing<'_>) -> Result<Option<Expr>> {
     if let Some((_, columns)) = row_values(value) {
         let tests = columns.iter().map(|column| match negated {
@@ -113,12 +113,12 @@ pub(in crate::bind) fn null_test(value: &Expr, negated: bool, typing: &Typing<'_
     }
     Ok(match typing.of(value) {
         Ok(SqlType::Record(_)) => Some(call(row_is_null(negated), vec![value.clone()])),
-        // What has no SQL type is no row.
+        // A value without an SQL type is not a row.
         _ => None,
     })
 }
 
-/// 42804 for rows that cannot be compared field by field.
+/// Raises 42804 for rows that cannot be compared field by field.
 pub(in crate::bind) fn check_alike(a: &SqlType, b: &SqlType) -> Result<()> {
     let (SqlType::Record(a), SqlType::Record(b)) = (a, b) else { return Ok(()) };
     let differ = |message: String| Err(Error::new(SqlState::DATATYPE_MISMATCH, message));

@@ -10,7 +10,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{int_math, numeric_function};
 use quiver_types::{is_float, is_integer, is_number, without_modifier};
 
-/// 42883, or 42725 for an operand without a type.
+/// The error 42883, or 42725 for an untyped operand.
 fn no_operator(symbol: &str, ty: &SqlType) -> Error {
     if *ty == SqlType::Unknown {
         return Error::new(SqlState::AMBIGUOUS_FUNCTION, format!("operator is not unique: {symbol} unknown"))
@@ -31,7 +31,7 @@ pub(in crate::bind) fn positive(operand: Expr, typing: &Typing<'_>) -> Result<Ex
     if is_number(&ty) { Ok(operand) } else { Err(no_operator("+", &ty)) }
 }
 
-/// `-x`; the engine's own lets the least integer wrap around.
+/// Builds `-x`. DataFusion's own negation lets the smallest integer wrap around.
 pub(in crate::bind) fn negative(inner: Expr, typing: &Typing<'_>) -> Result<Expr> {
     let ty = typing.of(&inner)?;
     if matches!(ty, SqlType::Time(_)) {
