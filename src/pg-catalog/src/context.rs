@@ -1,4 +1,4 @@
-//! What system relations and their functions are made from.
+//! The context from which system relations and catalog functions are computed.
 
 pub(crate) mod call;
 pub(crate) mod fixed_rows;
@@ -29,18 +29,18 @@ pub trait Resolver: std::fmt::Debug + Send + Sync {
     ) -> Option<quiver_catalog::Resolution>;
 }
 
-/// One statement's view of what exists, and its session.
+/// One statement's view of the catalog, and its session.
 #[derive(Clone, Debug)]
 pub struct CatalogContext {
     /// The replica, for numbers about tables. A query or data node has none.
     pub cluster: Option<Arc<Cluster>>,
     /// The catalog with the transaction's own DDL.
     pub catalog: Arc<Catalog>,
-    /// The session's database in it.
+    /// The session's database in that catalog.
     pub database: Arc<Database>,
     /// The session's settings.
     pub settings: Settings,
-    /// Who is asking.
+    /// The session that runs the statement.
     pub session: Arc<SessionInfo>,
     /// Finds the objects that definitions need.
     pub resolver: Arc<dyn Resolver>,
@@ -52,7 +52,7 @@ impl CatalogContext {
         self.cluster.as_ref().expect("only a replica runs functions that are not immutable")
     }
 
-    /// The privileges of the role that the session acts as now, which may be another than when the statement was bound.
+    /// The privileges of the session's current role, which may have changed since the statement was bound.
     pub(super) fn access(&self) -> Access {
         self.access_of(self.settings.current_role(&self.catalog))
     }
@@ -72,12 +72,12 @@ impl CatalogContext {
         self.schema(oid).map_or_else(String::new, |schema| schema.name.clone())
     }
 
-    /// A role's name; the oid in text if it is gone, as pg_get_userbyid says.
+    /// A role's name, or `unknown (OID=n)` if the role does not exist, as in `pg_get_userbyid`.
     pub(super) fn role_name(&self, oid: u32) -> String {
         self.catalog.role_name(oid).map_or_else(|| format!("unknown (OID={oid})"), str::to_owned)
     }
 
-    /// Oids of the schemas that unqualified names are looked up in, pg_catalog first as it implicitly is.
+    /// The oids of the schemas in which unqualified names are looked up. `pg_catalog` implicitly comes first.
     pub(super) fn search_path(&self) -> Vec<u32> {
         let mut path = vec![quiver_types::catalog::PG_CATALOG];
         for name in self.settings.search_path() {
@@ -100,7 +100,7 @@ impl CatalogContext {
         false
     }
 
-    /// A relation's name, with its schema unless it is found without.
+    /// A relation's name, qualified with its schema unless the search path finds it.
     pub(super) fn shown_relation(&self, schema: u32, name: &str) -> String {
         match self.is_visible(schema, name) {
             true => quote_ident(name),

@@ -1,4 +1,4 @@
-//! SQL text of what the catalog holds: pg_get_indexdef, pg_get_constraintdef.
+//! Reconstructs the SQL text of catalog objects, for `pg_get_indexdef` and `pg_get_constraintdef`.
 
 pub(crate) mod index_text;
 pub(crate) mod qualified;
@@ -179,7 +179,7 @@ pub(super) fn index_column_definition(
         .nth(column.checked_sub(1)?)
 }
 
-/// The expression of a key that is one, as pg_index has it.
+/// The text of an expression key, as `pg_index` shows it.
 pub(super) fn index_key_text(table: &Table, key: &KeyColumn) -> Option<String> {
     key.expression.as_ref().map(|expression| expression_text(table, &expression.sql, false))
 }

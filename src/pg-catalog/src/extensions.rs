@@ -127,23 +127,23 @@ pub fn extension(name: &str) -> Option<&'static Extension> {
     EXTENSIONS.iter().find(|extension| extension.name == name)
 }
 
-/// Those of [`EXTENSIONS`] that a database has installed, with their schemas.
+/// The [`EXTENSIONS`] that a database has installed, with their schemas.
 pub(super) fn installed(database: &Database) -> impl Iterator<Item = (&'static Extension, u32)> {
     EXTENSIONS.iter().filter_map(|extension| Some((extension, *database.extensions.get(extension.name)?)))
 }
 
-/// Names of the views that an extension brings.
+/// The names of the views that an extension creates.
 pub fn extension_views(extension: &str) -> &'static [&'static str] {
     if extension == "pg_stat_statements" { &STAT_STATEMENTS_VIEWS } else { &[] }
 }
 
-/// Whether a view is one of them.
+/// Whether a view belongs to an extension.
 pub fn is_of_extension(database: &Database, view: &View, extension: &str) -> bool {
     database.extensions.get(extension) == Some(&view.schema)
         && extension_views(extension).contains(&view.name.as_str())
 }
 
-/// What pg_depend says of such views: dumps leave them out.
+/// Generates the rows of `pg_depend` for the views of extensions, so that dumps leave them out.
 pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     let is_own = |view: &&Arc<View>| is_of_extension(&context.database, view, "pg_stat_statements");
     for view in rows.selection().views(context).into_iter().filter(is_own) {

@@ -1,5 +1,5 @@
-//! Functions that read the catalog: format_type, pg_get_indexdef, …_is_visible, sizes, privileges, the reg types' input and
-//! output. Each is made for one statement and holds what that statement sees.
+//! Functions that read the catalog: `format_type`, `pg_get_indexdef`, `…_is_visible`, sizes, privileges, and the input and output
+//! of the reg types. Each is created for one statement and holds that statement's view of the catalog.
 
 pub(crate) mod describe;
 mod index_maintenance;
@@ -84,7 +84,7 @@ impl Returns {
     }
 }
 
-/// Names are PostgreSQL's; `regclassin` and the like are its own names for the casts' functions.
+/// The functions by their names in PostgreSQL, where `regclassin` and similar functions implement the casts.
 const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("format_type", Returns::Text, format_type),
     ("oidvectortypes", Returns::Text, oidvectortypes),
@@ -224,7 +224,7 @@ fn procedure(oid: u32, column: &str) -> Option<String> {
     Some(table.value(row, column)?.to_owned())
 }
 
-/// What a fixed function returns.
+/// The result type of a function in the fixed rows.
 pub(super) fn function_result(oid: u32) -> Option<String> {
     let ty = procedure(oid, "prorettype")?.parse().ok()?;
     let set = if procedure(oid, "proretset").as_deref() == Some("t") { "SETOF " } else { "" };
@@ -235,7 +235,7 @@ fn pg_get_function_result(_: &CatalogContext, args: Arguments<'_>) -> Result<Val
     Ok(oid(args, 0).and_then(function_result).map_or(Value::Null, Value::Text))
 }
 
-/// A fixed function's arguments, those that go out too.
+/// The arguments of a function in the fixed rows, including its output arguments.
 pub(super) fn function_arguments(oid: u32) -> Option<String> {
     let list = |column| {
         let text = procedure(oid, column)?;
@@ -252,7 +252,7 @@ pub(super) fn function_arguments(oid: u32) -> Option<String> {
             "o" => "OUT ",
             "b" => "INOUT ",
             "v" => "VARIADIC ",
-            // Columns of a table that is returned.
+            // The columns of RETURNS TABLE are not arguments.
             "t" => return None,
             _ => "",
         };
@@ -375,7 +375,7 @@ fn col_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
     Ok(comment(context, PG_CLASS, object, column.0.into()).map_or(Value::Null, Value::Text))
 }
 
-/// to_regclass and its kin: NULL where a cast would fail for want of the object.
+/// Implements `to_regclass` and similar functions, which return NULL where a cast would fail because the object does not exist.
 fn optional_name(context: &CatalogContext, args: Arguments<'_>, ty: &SqlType) -> Result<Value> {
     let Some(name) = text(args, 0) else { return Ok(Value::Null) };
     if name.trim().parse::<u32>().is_ok() {
@@ -387,7 +387,7 @@ fn optional_name(context: &CatalogContext, args: Arguments<'_>, ty: &SqlType) ->
     }
 }
 
-/// One of [`FUNCTIONS`], with what the statement sees.
+/// One of [`FUNCTIONS`], with the statement's view of the catalog.
 struct CatalogFunction {
     name: &'static str,
     returns: SqlType,

@@ -1,4 +1,4 @@
-//! information_schema: the standard's view of tables, columns, constraints and sequences.
+//! The views of `information_schema` that describe tables, columns, constraints and sequences.
 
 pub(crate) mod elements;
 pub(crate) mod functions;
@@ -192,7 +192,7 @@ fn interval_type(ty: &SqlType) -> Option<String> {
     ty.to_string().strip_prefix("interval ").map(str::to_uppercase)
 }
 
-/// The most bytes of a string in UTF-8.
+/// The maximum length of a string type in bytes of UTF-8.
 fn octet_length(ty: &SqlType) -> Cell {
     match ty {
         SqlType::Varchar(Some(n)) | SqlType::Bpchar(Some(n)) => Cell::Int(i64::from(*n) * 4),
@@ -278,7 +278,7 @@ pub(super) fn table_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("enforced", "YES".into()),
             ]);
         }
-        // The standard takes NOT NULL for a check.
+        // The SQL standard treats NOT NULL as a check constraint.
         for column in table.columns.iter().filter(|column| column.not_null && !column.dropped) {
             let name = format!("{}_{}_{}_not_null", table.schema, table.id.0, column.id.0);
             rows.push([
@@ -345,7 +345,7 @@ pub(super) fn referential_constraints(context: &CatalogContext, rows: &mut Rows<
         for (constraint, key) in table.foreign_keys() {
             let parent = context.database.tables.get(&key.table);
             let is_index = |constraint: &&Constraint| matches!(constraint.kind, ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } if index == key.index);
-            // An index that no constraint has is none to the standard.
+            // A unique index without a constraint is not a constraint in the SQL standard.
             let unique = parent.and_then(|parent| Some((parent, parent.constraints.iter().find(is_index)?)));
             let database = context.database.name.as_str();
             rows.push([

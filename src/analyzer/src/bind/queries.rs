@@ -42,7 +42,7 @@ impl Analyzer<'_> {
         Ok(self.query(query, Untyped::AsText)?.names.len())
     }
 
-    /// `outer_order` is an ORDER BY behind the query's parentheses: `(SELECT …) ORDER BY …` is one query.
+    /// Analyses a query. `outer_order` is an ORDER BY after its parentheses, because `(SELECT …) ORDER BY …` is one query.
     fn query_with_order(
         &mut self,
         query: &Query,
@@ -110,7 +110,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The rows that an UPDATE, a DELETE or a MERGE finds, with all columns of all relations. These and the WITH queries stay in scope.
+    /// The rows that an UPDATE, a DELETE or a MERGE finds, with all columns of all relations. The relations and the WITH queries
+    /// stay in scope.
     pub fn rows_of(
         &mut self,
         with: Option<&ast::With>,

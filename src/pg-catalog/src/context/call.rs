@@ -13,10 +13,10 @@ use std::sync::Arc;
 /// Arguments of one call, NULLs included.
 pub(crate) type Arguments<'a> = &'a [ScalarValue];
 
-/// The work of a function.
+/// The implementation of a catalog function.
 pub(crate) type Body = fn(&CatalogContext, Arguments<'_>) -> Result<Value>;
 
-/// What one call gives.
+/// The result of one call.
 pub(crate) enum Value {
     Null,
     Bool(bool),
@@ -31,7 +31,7 @@ pub(crate) enum Value {
     Items(ArrayRef),
 }
 
-/// What a function returns.
+/// The return type of a catalog function.
 #[derive(Clone, Copy)]
 pub(crate) enum Returns {
     Bool,
@@ -57,7 +57,7 @@ pub(crate) enum Returns {
     Texts,
 }
 
-/// Any value that is a number, or a number in text.
+/// Reads an argument as an oid, from a number or from digits in text.
 pub(crate) fn oid(args: Arguments<'_>, position: usize) -> Option<u32> {
     match args.get(position)? {
         ScalarValue::Int16(it) => u32::try_from((*it)?).ok(),
@@ -102,7 +102,8 @@ pub(crate) fn find_index(context: &CatalogContext, oid: u32) -> Option<(&Table, 
     context.database.index(IndexId(oid)).map(|(table, at)| (table.as_ref(), &table.indexes[at]))
 }
 
-/// Fixed objects are visible in pg_catalog, and the extension's in public, which is in every sensible search path.
+/// Whether a fixed object is visible. Those in `pg_catalog` are, and so are the extension's in `public`, which is assumed to be
+/// in the search path.
 pub(crate) fn is_visible(args: Arguments<'_>, catalog: &str, schema_column: &str) -> Result<Value> {
     let (Some(oid), Some(table)) = (oid(args, 0), fixed().tables.get(catalog)) else {
         return Ok(Value::Null);

@@ -1,4 +1,4 @@
-//! Names to oids and back: what regclass, regtype and regproc casts do, and format_type.
+//! Converts names to oids and back, for the `regclass`, `regtype` and `regproc` casts and for `format_type`.
 
 use super::CatalogContext;
 pub(crate) use quiver_base::split_name;
@@ -74,7 +74,7 @@ pub(crate) fn relation(context: &CatalogContext, oid: u32) -> Option<(u32, Strin
     Some((*schema, name.clone()))
 }
 
-/// How a relation's oid prints: its name, qualified unless the search path finds it; the number if it is gone.
+/// The text form of a relation's oid: its name, qualified unless the search path finds it, or the number if it does not exist.
 pub(crate) fn regclass_name(context: &CatalogContext, oid: u32) -> String {
     match relation(context, oid) {
         None if oid == 0 => "-".to_owned(),
@@ -86,7 +86,7 @@ pub(crate) fn regclass_name(context: &CatalogContext, oid: u32) -> String {
     }
 }
 
-/// What format_type and regtype need of pg_type.
+/// The columns of `pg_type` that `format_type` and `regtype` need.
 #[derive(Debug)]
 pub(crate) struct TypeName {
     pub(crate) name: String,
@@ -145,9 +145,9 @@ pub(crate) fn format_type(oid: u32, modifier: Option<i32>) -> String {
                 None => "numeric".to_owned(),
             };
         }
-        // Without a length it is not what the bare word means, bit(1).
+        // The bare word `bit` means `bit(1)`, so the type without a length is quoted.
         "bit" if modifier.is_some() && length.is_none() => "\"bit\"",
-        // A reserved word that is a type of its own accord.
+        // `interval` is a keyword, but it names a type without quotes.
         "interval" => return SqlType::Interval(length.and_then(IntervalModifier::unpacked)).to_string(),
         "bit" => return with_length("bit", length),
         "varbit" => return with_length("bit varying", length),
@@ -166,7 +166,7 @@ fn with_length(name: &str, length: Option<i32>) -> String {
     length.map_or_else(|| name.to_owned(), |length| format!("{name}({length})"))
 }
 
-/// The schema and name of a type that a statement made or that came with a relation, and whether the oid is that of arrays of it.
+/// The schema and name of a user-defined type or a relation's row type, and whether the oid is that of its array type.
 pub(crate) fn made_type(context: &CatalogContext, oid: u32) -> Option<(u32, String, bool)> {
     crate::context::type_names::relation_of(context, oid)
         .or_else(|| crate::context::type_names::enum_type_of(context, oid))
@@ -194,7 +194,7 @@ pub(crate) fn type_text(context: &CatalogContext, oid: u32, modifier: Option<i32
     if is_array { format!("{name}[]") } else { name }
 }
 
-/// How a type's oid prints.
+/// The text form of a type's oid.
 pub(crate) fn regtype_name(context: &CatalogContext, oid: u32) -> String {
     let known = oid == 0 || types().contains_key(&oid) || made_type(context, oid).is_some();
     if known { type_text(context, oid, None) } else { oid.to_string() }
@@ -228,7 +228,7 @@ pub(crate) fn regtype(context: &CatalogContext, text: &str) -> Result<Option<u32
     };
     let in_schema = |schema: u32| fixed(schema).or_else(|| made(schema));
     Ok(match parts.len() {
-        // Types of the extension are known wherever the search path leads.
+        // The extension's types are found regardless of the search path.
         1 => context.search_path().into_iter().find_map(in_schema).or_else(|| fixed_type(name)),
         count => {
             let schema = context.database.schema_named(&parts[count - 2]);
@@ -244,7 +244,7 @@ pub(crate) fn regtype(context: &CatalogContext, text: &str) -> Result<Option<u32
     })
 }
 
-/// A type of pg_type's fixed rows by its name in any schema, or by SQL's words.
+/// Finds a type in the fixed rows of `pg_type` by its name in any schema, or by its SQL spelling.
 pub(crate) fn fixed_type(name: &str) -> Option<u32> {
     spelled_type(name).or_else(|| types().iter().find(|(_, it)| it.name == name).map(|(oid, _)| *oid))
 }
@@ -287,7 +287,7 @@ pub(crate) fn type_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(separates).filter(|name| !name.trim().is_empty())
 }
 
-/// A type that SQL has words for.
+/// Finds a type by its SQL spelling.
 fn spelled_type(text: &str) -> Option<u32> {
     let (bare, modifier) = without_modifier(&text.to_lowercase());
     let alias = match bare.as_str() {
@@ -310,7 +310,7 @@ fn spelled_type(text: &str) -> Option<u32> {
 struct FunctionName {
     name: String,
     schema: u32,
-    /// Others have the same name.
+    /// Whether other functions have the same name.
     overloaded: bool,
 }
 
@@ -334,7 +334,7 @@ fn functions() -> &'static HashMap<u32, FunctionName> {
     })
 }
 
-/// How a function's oid prints: qualified where its name alone would be of several.
+/// The text form of a function's oid. The name is qualified if it is overloaded.
 pub(crate) fn regproc_name(oid: u32) -> String {
     match functions().get(&oid) {
         None if oid == 0 => "-".to_owned(),

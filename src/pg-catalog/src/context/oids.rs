@@ -1,12 +1,12 @@
 //! The fixed oids of system relations and access methods.
 
-/// pg_class's own oid: what classoid and refclassid say of a relation.
+/// The oid of `pg_class`, which identifies a relation in `classoid` and `refclassid`.
 pub(crate) const PG_CLASS: u32 = 1259;
 
-/// pg_attrdef's.
+/// The oid of `pg_attrdef`.
 pub(crate) const PG_ATTRDEF: u32 = 2604;
 
-/// pg_constraint's.
+/// The oid of `pg_constraint`.
 pub(crate) const PG_CONSTRAINT: u32 = 2606;
 
 pub(crate) const GIN: u32 = 2742;

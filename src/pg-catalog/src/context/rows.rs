@@ -1,4 +1,4 @@
-//! Builds record batches of system relations, cell by named cell.
+//! Builds the record batches of system relations from cells that are addressed by column name.
 
 use super::selection::Selection;
 use arrow::array::{
@@ -79,7 +79,7 @@ impl<T: Into<Cell>> From<Option<T>> for Cell {
     }
 }
 
-/// Rows of one relation in the making.
+/// A builder for the rows of one relation.
 #[derive(Debug)]
 pub(crate) struct Rows<'a> {
     columns: &'a [FixedColumn],
@@ -87,17 +87,17 @@ pub(crate) struct Rows<'a> {
     cells: Vec<(usize, Vec<Cell>)>,
     count: usize,
     selection: Selection<'a>,
-    /// What is not said is NULL, whatever the type: so in information_schema.
+    /// Whether omitted columns are NULL regardless of their type, as in information_schema.
     nulls: bool,
 }
 
 impl<'a> Rows<'a> {
-    /// No rows yet.
+    /// Creates an empty builder with all columns.
     pub(crate) fn new(columns: &'a [FixedColumn]) -> Self {
         Rows::of_selection(columns, &Vec::from_iter(0..columns.len()), Selection::default())
     }
 
-    /// No rows yet. Only the columns at the positions `wanted` are kept.
+    /// Creates an empty builder that keeps only the columns at the positions `wanted`.
     pub(crate) fn of_selection(
         columns: &'a [FixedColumn],
         wanted: &[usize],
@@ -122,7 +122,7 @@ impl<'a> Rows<'a> {
         (name, is_wanted.then(value).into())
     }
 
-    /// No rows yet, of a relation of information_schema.
+    /// Creates an empty builder in which omitted columns are NULL, for a relation of information_schema.
     pub(crate) fn with_nulls(columns: &'a [FixedColumn]) -> Self {
         Rows { nulls: true, ..Rows::new(columns) }
     }
@@ -132,8 +132,8 @@ impl<'a> Rows<'a> {
         self.nulls = true;
     }
 
-    /// Adds a row. Columns not named take their type's plain value: false, 0, an empty list, NULL for text. Names that the
-    /// relation does not have are a bug, found by the test that reads every relation.
+    /// Adds a row. Omitted columns take their type's default: false, 0, an empty list, or NULL for text. A name that the relation
+    /// does not have is a bug, which the test that reads every relation finds.
     pub(crate) fn push<const N: usize>(&mut self, values: [(&str, Cell); N]) {
         self.push_all(values);
     }

@@ -12,7 +12,7 @@ use quiver_types::oids::{EXTENSION_TYPES, enum_of, relation_of_row_type, row_typ
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A name of at least this many bytes may have been cut to fit into 63.
+/// A name of at least this many bytes may have been truncated to fit into 63.
 pub(crate) const CUT_NAME_BYTES_MIN: usize = 60;
 
 /// What the values of an indexed column stand for.
@@ -127,7 +127,7 @@ impl Key {
         let (types, domains) = (database.types.values(), database.domains.values());
         match self {
             Key::SchemaName => found.extend(database.schema_named(name).map(|schema| schema.id)),
-            // Tables and views bring composite types, and base types for their arrays.
+            // Tables and views have composite row types, and base types for their arrays.
             Key::TypeKind if matches!(name, "b" | "c") => return None,
             Key::TypeKind => found.extend(types.map(|ty| ty.ty.oid).chain(domains.map(|domain| domain.oid))),
             Key::TypeName => {
@@ -176,8 +176,8 @@ fn relations_named(database: &Database, name: &str) -> impl Iterator<Item = u32>
     database.relations_using_name(name).map(|id| id.0).chain(composites.map(|it| it.relation))
 }
 
-/// The relations whose row type or array type may have this name. An array type has the name of its relation behind one or more underscores.
-/// `None` if the name may have been cut.
+/// The relations whose row type or array type may have this name. An array type has the name of its relation after one or more
+/// underscores. `None` if the name may have been truncated.
 pub(crate) fn relations_with_type_name(database: &Database, name: &str) -> Option<BTreeSet<u32>> {
     let underscores = name.len() - name.trim_start_matches('_').len();
     if underscores > 0 && name.len() >= CUT_NAME_BYTES_MIN {

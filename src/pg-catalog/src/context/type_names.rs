@@ -34,7 +34,7 @@ pub(crate) fn enum_type_named(context: &CatalogContext, schema: u32, name: &str)
     found.map(|(_, item, oid)| (item != name, oid)).min().map(|(is_array, oid)| oid + u32::from(is_array))
 }
 
-/// The name of the type of arrays, cut to what names may have.
+/// The name of an array type, truncated to the maximum length of a name.
 pub(crate) fn array_name(item: &str) -> String {
     const NAME_BYTES_MAX: usize = 63;
     let mut name = format!("_{item}");
@@ -44,10 +44,10 @@ pub(crate) fn array_name(item: &str) -> String {
     name
 }
 
-/// Names are cut to this many bytes.
+/// Names are truncated to this many bytes.
 pub(crate) const NAME_BYTES_MAX: usize = 63;
 
-/// What a relation's row type says of it.
+/// The properties of a relation that its row type shows.
 pub(crate) struct Relation<'a> {
     pub(crate) oid: u32,
     pub(crate) schema: u32,
@@ -80,7 +80,8 @@ pub(crate) fn relations<'a>(
     tables.chain(views).chain(composites)
 }
 
-/// The schema and name of the relation whose rows, or arrays of them, are of a type; `None` for other types and where it is gone.
+/// The schema and name of the relation that has this row type or array type, and whether it is the array type. `None` for other
+/// types and for a dropped relation.
 pub(crate) fn relation_of(context: &CatalogContext, ty: u32) -> Option<(u32, String, bool)> {
     let (relation, is_array) = relation_of_row_type(ty)?;
     let id = quiver_base::TableId(relation);
@@ -134,7 +135,7 @@ pub(crate) fn named_arrays<'a>(
     })
 }
 
-/// Every relation with the name of the type of arrays of its rows: an underscore before its own, and more where that is taken.
+/// Every relation with the name of its array type: its own name after an underscore, or after several if that name is taken.
 pub(crate) fn all_named_arrays(context: &CatalogContext) -> Vec<(Relation<'_>, String)> {
     let mut taken: HashSet<(u32, String)> =
         relations(context, Selection::default()).map(|it| (it.schema, it.name.to_owned())).collect();

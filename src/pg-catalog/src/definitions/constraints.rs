@@ -11,7 +11,7 @@ use quiver_catalog::{Constraint, ConstraintKind, Deferral, ForeignKey, Referenti
 use quiver_types::catalog::fixed;
 use quiver_types::oids;
 
-/// pg_constraint.
+/// Generates the rows of `pg_constraint`.
 pub(crate) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
     for table in rows.selection().tables(context) {
         for constraint in &table.constraints {
@@ -118,7 +118,7 @@ fn push_foreign_key(
     ]);
 }
 
-/// As pg_constraint has them.
+/// The letter that represents a referential action in `pg_constraint`.
 fn action_letter(action: ReferentialAction) -> &'static str {
     match action {
         ReferentialAction::NoAction => "a",

@@ -11,7 +11,7 @@ use quiver_catalog::{Domain, DomainCheck, Securable, enum_within, row_within};
 use quiver_types::catalog::fixed;
 use quiver_types::oids::type_oid;
 
-/// Their part of pg_type. What is not about the domain itself is as with the type beneath.
+/// Generates the rows of `pg_type` for domains. Columns that do not describe the domain itself come from the base type.
 pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     const INPUT: u32 = 2597;
     const RECEIVE: u32 = 2598;
@@ -79,7 +79,7 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
-/// Their part of pg_constraint.
+/// Generates the rows of `pg_constraint` for domains.
 pub(crate) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
     for it in rows.selection().domains(context) {
         for check in &it.checks {

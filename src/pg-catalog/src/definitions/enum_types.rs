@@ -12,7 +12,7 @@ use quiver_types::catalog::{Collation, fixed};
 use quiver_types::is_text;
 use quiver_types::oids::{type_len, type_oid};
 
-/// Their part of pg_type.
+/// Generates the rows of `pg_type` for enum types.
 pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     // Functions by their oids: input, output, receive, send and analyze.
     const ENUM: [u32; 5] = [3506, 3507, 3532, 3533, 0];
@@ -111,7 +111,8 @@ pub(crate) fn pg_range(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
-/// pg_enum. A label's oid is made from the type's and its place, as nothing else refers to it.
+/// Generates the rows of `pg_enum`. A label's oid is derived from the type's oid and the label's position, since nothing refers
+/// to it.
 pub(crate) fn pg_enum(context: &CatalogContext, rows: &mut Rows<'_>) {
     for it in rows.selection().types(context) {
         for label in &it.ty.labels {

@@ -1,4 +1,4 @@
-//! Schemas and comments.
+//! Schemas and comments in the system catalogs: `pg_namespace` and `pg_description`.
 
 use super::text_search;
 use crate::context::CatalogContext;

@@ -18,7 +18,7 @@ use quiver_catalog::{Database, PartitionStrategy, Table};
 use quiver_types::catalog::fixed;
 use std::sync::Arc;
 
-/// The functions. Those whose names end in `_list` give the columns of set-returning functions.
+/// The catalog functions for partitions. Those whose names end in `_list` return the columns of set-returning functions.
 pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_get_partkeydef", Returns::Text, |context, args| {
         let table = oid(args, 0).and_then(|oid| user_table(context, oid));

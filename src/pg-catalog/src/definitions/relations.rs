@@ -1,4 +1,4 @@
-//! pg_class and what hangs on it: columns, defaults, indexes and sequences.
+//! `pg_class` and the catalogs that refer to it: columns, defaults, indexes and sequences.
 
 use super::class_types::class_type_oid;
 use super::partitions::{Member, bound_text};
@@ -165,7 +165,7 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
 }
 
 fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, index: &Index) {
-    // Of how many rows an index over some has is not counted.
+    // The entries of a partial index are not counted.
     let entries = || if index.predicate.is_none() { live_rows(context, table) as f64 } else { -1.0 };
     rows.push([
         ("oid", index.id.0.into()),
@@ -294,7 +294,7 @@ fn copied_column(table: &Table, id: ColumnId) -> Option<Column> {
     })
 }
 
-/// A key of an index as a column of it.
+/// Describes a key of an index as a column of that index.
 fn index_column(table: &Table, key: &KeyColumn) -> Option<Column> {
     let Some(expression) = &key.expression else { return copied_column(table, key.column) };
     let named = parse_expression(&expression.sql).map(|expr| column_name(&expr)).ok();
@@ -420,7 +420,7 @@ fn missing_value(column: &Column) -> Option<String> {
     Some(quiver_types::to_text_array(&array, &ty, &quiver_types::CastStyle::utc()).ok()?.value(0).to_owned())
 }
 
-/// The oid of a column's row in pg_attrdef: made from the table's and the column's, so that it is stable.
+/// The oid of a column's row in `pg_attrdef`. It is derived from the ids of the table and the column, so that it is stable.
 pub(crate) fn default_oid(table: u32, column: u16) -> i64 {
     0x4000_0000 + (i64::from(table) << 8 ^ i64::from(column)) % 0x3fff_ffff
 }

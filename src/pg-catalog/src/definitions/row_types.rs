@@ -1,4 +1,4 @@
-//! The types that tables, views and composite types bring along: one of their rows, and one of arrays of these.
+//! The row types of tables, views and composite types, and the array types of these.
 
 use super::enum_types;
 use crate::context::CatalogContext;
@@ -11,7 +11,7 @@ use quiver_types::oids::{row_array_type, row_type};
 
 /// The generated rows of pg_type: enums, domains, and the types of relations.
 pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
-    // Functions of records and arrays by their oids.
+    // The oids of the input, output, receive and send functions of records and of arrays.
     const RECORD: [u32; 4] = [2290, 2291, 2402, 2403];
     const ARRAY: [u32; 4] = [750, 751, 2400, 2401];
     const SUBSCRIPT: u32 = 6179;
@@ -54,7 +54,7 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
-/// pg_depend: a row type goes with its relation, the type of arrays with the row type.
+/// Generates the rows of `pg_depend` in which a row type depends on its relation, and an array type on its row type.
 pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     const PG_TYPE: u32 = 1247;
     for relation in relations(context, rows.selection()) {

@@ -1,5 +1,5 @@
-//! What all databases share, and who is connected: pg_database, pg_authid and its views, memberships, stored settings, host-based
-//! rules, sessions.
+//! The system relations that all databases share: `pg_database`, `pg_authid` and its views, memberships, stored settings,
+//! host-based rules and sessions.
 
 use crate::context::CatalogContext;
 use crate::context::rows::{Cell, Rows};
@@ -18,10 +18,10 @@ use std::sync::Arc;
 
 /// UTF8's number in pg_encoding.
 const UTF8: i64 = 6;
-/// What is shown in place of a password.
+/// The text that is shown in place of a password.
 const HIDDEN: &str = "********";
 
-/// pg_database, the templates that PostgreSQL has included: no one can connect to them here.
+/// Generates the rows of `pg_database`, including PostgreSQL's template databases, which accept no connections here.
 pub(crate) fn pg_database(context: &CatalogContext, rows: &mut Rows<'_>) {
     let mut push = |oid: i64, name: &str, owner: u32, flags: [bool; 2], limit: i32, acl: Option<Arc<Acl>>| {
         rows.push([
@@ -72,7 +72,7 @@ fn with<const N: usize, const M: usize>(
     cells.into_iter().chain(more).collect()
 }
 
-/// pg_authid: verifiers are for superusers, others see none.
+/// Generates the rows of `pg_authid`. Only superusers see password verifiers.
 pub(crate) fn pg_authid(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
     if let Some(table) = fixed().tables.get("pg_authid") {
         rows.push_fixed(table)?;
@@ -148,7 +148,7 @@ fn users(context: &CatalogContext, rows: &mut Rows<'_>, password: impl Fn(&Role)
     }
 }
 
-/// pg_group: roles that may not connect, and their members.
+/// Generates the rows of `pg_group`: the roles that cannot log in, and their members.
 pub(crate) fn pg_group(context: &CatalogContext, rows: &mut Rows<'_>) {
     predefined_groups(context, rows);
     for group in context.catalog.roles.values().filter(|it| !it.login) {

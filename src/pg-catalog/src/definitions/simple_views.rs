@@ -1,4 +1,4 @@
-//! Recognises the views through which rows can be written: those that select from one relation and keep its rows apart.
+//! Recognises automatically updatable views: those that select from one relation and do not combine its rows.
 
 use datafusion::sql::sqlparser::ast::{
     self, Expr, GroupByExpr, Select, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins,

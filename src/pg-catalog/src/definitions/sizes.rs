@@ -7,7 +7,7 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{Database, Index, Table};
 use quiver_cluster::Cluster;
 
-/// The functions.
+/// The catalog functions that report and format sizes.
 pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_relation_size", Returns::Int8, relation_size),
     ("pg_table_size", Returns::Int8, |context, args| sized(context, args, |size| size.own)),
@@ -20,15 +20,15 @@ pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_size_bytes", Returns::Int8, size_bytes),
 ];
 
-/// PostgreSQL's pages, which clients reckon in.
+/// PostgreSQL's page size, which clients use to convert page counts to bytes.
 const PAGE_BYTES: u64 = 8_192;
 
 /// The bytes of a relation, in whole pages. Estimates of row counts divide a size by that of a page, and then by `relpages`.
 #[derive(Clone, Copy, Default)]
 struct Size {
-    /// Of a table's rows, those in memory included; of an index by itself.
+    /// The size of a table's rows, including those in memory, or of an index.
     own: u64,
-    /// Of a table's indexes.
+    /// The size of a table's indexes.
     indexes: u64,
 }
 
@@ -52,7 +52,7 @@ fn in_pages(bytes: u64) -> u64 {
     bytes.next_multiple_of(PAGE_BYTES)
 }
 
-/// Of a relation by oid or name; `None` if there is none with this oid.
+/// The size of a relation given by oid or name; `None` if no relation has this oid.
 fn size(context: &CatalogContext, args: Arguments<'_>) -> Result<Option<Size>> {
     let oid = match (oid(args, 0), text(args, 0)) {
         (Some(oid), _) => oid,
@@ -87,12 +87,12 @@ fn relation_size(context: &CatalogContext, args: Arguments<'_>) -> Result<Value>
     }
 }
 
-/// Pages that a table's rows would take.
+/// The number of pages that a table's rows would take.
 pub(crate) fn table_pages(cluster: &Cluster, table: &Table) -> i64 {
     pages(table_size(cluster, table))
 }
 
-/// Pages that an index would take.
+/// The number of pages that an index would take.
 pub(crate) fn index_pages(cluster: &Cluster, table: &Table, index: &Index) -> i64 {
     pages(index_size(cluster, table, index))
 }

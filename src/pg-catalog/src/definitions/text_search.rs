@@ -1,5 +1,5 @@
-//! Text search objects in the system catalogs: pg_ts_config and its kin, their visibility, and what `regconfig` and `regdictionary` read
-//! and print.
+//! Text search objects in the system catalogs: `pg_ts_config` and related relations, the visibility functions, and the input and
+//! output of `regconfig` and `regdictionary`.
 
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Body, Returns, Value};
@@ -21,7 +21,7 @@ const PG_NAMESPACE: u32 = 2615;
 const PG_TS_PARSER: u32 = 3601;
 const PG_TS_TEMPLATE: u32 = 3764;
 
-/// The oid of the template that the extension unaccent brings, below those of what is in the packed catalog.
+/// The oid of the template of the extension `unaccent`. It is below the oids of the objects in the packed catalog.
 const UNACCENT_TEMPLATE: u32 = 14_998;
 
 /// The comment on the dictionary `simple` and on its template.
@@ -231,7 +231,7 @@ pub(crate) fn builtin_comment(oid: u32) -> Option<(u32, String)> {
     template.or_else(|| (oid == PARSER_OID).then(|| (PG_TS_PARSER, "default word parser".to_owned())))
 }
 
-/// What pg_depend says of text search objects. Dumps leave out those that belong to an extension.
+/// Generates the rows of `pg_depend` for text search objects. Dumps leave out those that belong to an extension.
 pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     let database = &context.database;
     let mut push = |(class, oid): (u32, u32), (on_class, on): (u32, u32), kind: &str| {

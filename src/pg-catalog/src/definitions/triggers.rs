@@ -38,7 +38,7 @@ fn triggers_of<'a>(context: &CatalogContext, table: &'a Table) -> Vec<(Cow<'a, T
     own.chain(inherited(context, table).into_iter().map(|(it, parent)| (Cow::Owned(it), parent))).collect()
 }
 
-/// Some tables, followed by those of some views that have triggers.
+/// The given tables, followed by those of the given views that have triggers.
 fn with_views<'a>(
     tables: impl IntoIterator<Item = &'a Arc<Table>>,
     views: impl IntoIterator<Item = &'a Arc<View>>,

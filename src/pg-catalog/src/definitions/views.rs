@@ -1,4 +1,4 @@
-//! System views over what other system relations hold: views, sequences, time zones.
+//! The system relations that describe views, sequences and time zones.
 
 use crate::context::CatalogContext;
 use crate::context::rows::{Cell, Rows};
@@ -96,11 +96,11 @@ pub(crate) fn standard_views(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
-/// pg_rewrite: the rule that each view is.
+/// Generates the rows of `pg_rewrite`: one rule for each view.
 pub(crate) fn rules(context: &CatalogContext, rows: &mut Rows<'_>) {
     for view in rows.selection().stored_queries(context) {
         rows.push([
-            // A rule is nobody's to name: it shares the number of its view.
+            // Nothing refers to a rule by its oid, so it shares the oid of its view.
             ("oid", view.id.0.into()),
             ("rulename", "_RETURN".into()),
             ("ev_class", view.id.0.into()),
@@ -118,7 +118,7 @@ pub(crate) fn sequences<'a>(
 ) -> BoxFuture<'a, Result<Rows<'a>>> {
     Box::pin(async move {
         for sequence in context.database.sequences.values() {
-            // One that was dropped since has no value.
+            // A sequence that was dropped in the meantime has no value.
             let (session, database) = (context.session.owner(), context.database.id);
             let state = context.cluster().sequences().state(session, database, sequence.id).await;
             let wanted = Privileges::SELECT | Privileges::USAGE;
@@ -142,7 +142,7 @@ pub(crate) fn sequences<'a>(
     })
 }
 
-/// pg_timezone_names, with what holds now.
+/// Generates the rows of `pg_timezone_names`, with the current offsets.
 pub(crate) fn time_zones(context: &CatalogContext, rows: &mut Rows<'_>) {
     use chrono_tz::OffsetComponents;
     use chrono_tz::OffsetName;

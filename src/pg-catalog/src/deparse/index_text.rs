@@ -1,5 +1,5 @@
-//! Stored expressions and queries as PostgreSQL prints them: casts as `(e)::type`, constants with their types, operators by their
-//! names, everything in parentheses. What is not known here is printed as it was written.
+//! Prints stored expressions and queries as PostgreSQL does: casts as `(e)::type`, constants with their types, operators by their
+//! names, and everything in parentheses. Unrecognised constructs are printed as they were written.
 
 mod queries;
 mod query_forms;
@@ -34,7 +34,7 @@ pub(crate) fn default_text(sql: &str) -> String {
     Printer { table: None, value: None, scope: None, pretty: false }.text(sql)
 }
 
-/// How tightly a text holds together: whether it needs parentheses inside of something else.
+/// How tightly a printed expression binds, which decides whether it needs parentheses as an operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
     /// A name, a constant, a call.
@@ -53,14 +53,14 @@ enum Shape {
 
 struct Printed {
     text: String,
-    /// `None`: not known.
+    /// The type of the expression, if it is known.
     ty: Option<SqlType>,
     shape: Shape,
     constant: bool,
 }
 
 struct Printer<'a> {
-    /// Whose columns an expression may read.
+    /// The table whose columns an expression may read.
     table: Option<&'a Table>,
     /// The type of VALUE in a domain's check.
     value: Option<&'a SqlType>,
@@ -79,7 +79,7 @@ fn simple(text: String, ty: Option<SqlType>) -> Printed {
 
 impl Printer<'_> {
     fn text(&self, sql: &str) -> String {
-        // The catalog keeps nothing that does not parse.
+        // The catalog stores only text that parses.
         parse_expression(sql).map_or_else(|_| sql.to_owned(), |expr| self.print(&expr).text)
     }
 
@@ -126,7 +126,7 @@ impl Printer<'_> {
             Expr::IsNotTrue(inner) => self.test(inner, "IS NOT TRUE"),
             Expr::IsFalse(inner) => self.test(inner, "IS FALSE"),
             Expr::IsNotFalse(inner) => self.test(inner, "IS NOT FALSE"),
-            // The parser takes `ALL (…)` for a call.
+            // The parser reads `ALL (…)` as a function call.
             Expr::Like { pattern, .. } | Expr::ILike { pattern, .. } if is_all(pattern) => {
                 self.as_written(expr)
             }
@@ -181,7 +181,7 @@ impl Printer<'_> {
         simple(quote_ident(name), column.map(|column| column.ty.clone()))
     }
 
-    /// Parentheses that `pretty` leaves out at the outside.
+    /// Wraps a text in parentheses, unless `pretty` is set.
     fn wrapped(&self, text: String, ty: Option<SqlType>, shape: Shape) -> Printed {
         let text = if self.pretty { text } else { format!("({text})") };
         Printed { text, ty, shape, constant: false }
@@ -221,7 +221,7 @@ impl Printer<'_> {
             }
             (None, _) if self.scope.is_some() => data_type.to_string(),
             (Some(ty), _) => ty.to_string(),
-            // A type that a statement made.
+            // A user-defined type.
             (None, DataType::Custom(..) | DataType::Array(_)) => type_text(data_type),
             (None, _) => data_type.to_string().to_lowercase(),
         };
@@ -246,7 +246,7 @@ impl Printer<'_> {
                 && self.print(item).ty.is_some_and(|ty| !ty.is_array())
     }
 
-    /// `ARRAY[…]` with each item of the type that the array is cast to, or in which the items meet.
+    /// Prints `ARRAY[…]`. Each item has the item type of the cast around the array, or else the common type of the items.
     fn array(&self, items: &[Expr], item_type: Option<&SqlType>) -> Printed {
         let items: Vec<Printed> = items.iter().map(|item| self.print(item)).collect();
         let known = || items.iter().filter_map(|item| item.ty.as_ref()).filter(|ty| **ty != SqlType::Unknown);
@@ -287,7 +287,7 @@ impl Printer<'_> {
     fn call(&self, call: &Function) -> Printed {
         let list = match &call.args {
             FunctionArguments::List(list) => list,
-            // CURRENT_DATE and its kin.
+            // CURRENT_DATE and similar keywords.
             FunctionArguments::None => return simple(call.to_string().to_uppercase(), None),
             FunctionArguments::Subquery(_) => return simple(quiver_parser::text_of(call), None),
         };
@@ -306,7 +306,7 @@ impl Printer<'_> {
                     resolved(&args, |_| None),
                 )
             }
-            // Grammar and no functions: in quotes PostgreSQL would not read them back.
+            // These are syntax rather than functions, so PostgreSQL would not accept them in quotes.
             ("coalesce" | "greatest" | "least" | "nullif", _) => {
                 let ty = only_type(&args);
                 (name.to_uppercase(), (vec![ty.clone(); args.len()], ty))
@@ -403,14 +403,14 @@ impl Printer<'_> {
         self.wrapped(format!("{} {op} {}", side(0), side(1)), result, shape)
     }
 
-    /// One side of an operator, cast to what the other side makes of it.
+    /// Prints one operand of an operator, with the implicit cast that the other operand causes.
     fn side(&self, own: &Printed, other: &Printed, binds_first: bool) -> String {
         let own_type = own.ty.as_ref();
         if own.constant {
             return typed(own, other.ty.as_ref(), self.pretty);
         }
         match own_type {
-            // text's operators serve varchar.
+            // varchar uses the operators of text.
             Some(SqlType::Varchar(_)) => self.cast_text(own, "text"),
             Some(SqlType::Int2 | SqlType::Int4 | SqlType::Int8)
                 if matches!(other.ty, Some(SqlType::Numeric(_))) =>
@@ -508,7 +508,7 @@ fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// A type's name, without the schema that everybody finds it in.
+/// A type's name, without a schema that is always searched.
 fn type_text(ty: &DataType) -> String {
     match ty {
         DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => format!("{}[]", type_text(item)),

@@ -1,4 +1,5 @@
-//! pg_depend. pg_dump sorts the objects of a dump by it, and a parallel pg_restore runs at once whatever it does not connect.
+//! Generates `pg_depend`. pg_dump orders the objects of a dump by it, and a parallel pg_restore restores objects concurrently
+//! unless a dependency connects them.
 
 use super::needs_of;
 use crate::context::CatalogContext;

@@ -1,7 +1,7 @@
 //! Finds the extension to which a type, function or operator in stored SQL belongs.
 //!
-//! Extensions share some names with pg_catalog, such as `avg` and `%`. The analyser cannot be asked from here, so the type of an operand is
-//! taken from columns, casts and calls. Where that fails, PostgreSQL refuses the dumped statement with 42883.
+//! Extensions share some names with pg_catalog, such as `avg` and `%`. The analyser is not available here, so the type of an
+//! operand is taken from columns, casts and calls. Where that fails, PostgreSQL refuses the dumped statement with 42883.
 
 use crate::context::fixed_rows::rows_with;
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments};

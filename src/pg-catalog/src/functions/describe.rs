@@ -1,5 +1,5 @@
-//! Functions that describe objects in words or say what a client may do with them: pg_describe_object, pg_get_functiondef,
-//! properties of indexes, statistics counters, names of roles.
+//! Functions that describe objects or the operations that they support: `pg_describe_object`, `pg_get_functiondef`, index
+//! properties, statistics counters and role names.
 
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Body, Returns, Value, int, oid, text, user_table};
@@ -253,7 +253,7 @@ fn describe_relation(context: &CatalogContext, object: u32, column: i64) -> Opti
     Some(column.map_or_else(|| relation.clone(), |(_, name)| format!("column {name} of {relation}")))
 }
 
-/// `pg_get_functiondef`: the statement that would make a function of C or of the server's own.
+/// `pg_get_functiondef`: the statement that would create a C function or an internal function.
 fn function_definition(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let (Some(table), Some(oid)) = (fixed().tables.get("pg_proc"), oid(args, 0)) else {
         return Ok(Value::Null);

@@ -1,4 +1,4 @@
-//! What indexes can do, as PostgreSQL's access methods say it of theirs.
+//! The properties of indexes, as PostgreSQL's access methods report them.
 
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Body, Returns, Value, int, oid, text};

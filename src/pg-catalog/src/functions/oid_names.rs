@@ -1,4 +1,4 @@
-//! Names behind oids and oids behind names: what the input and output functions of regclass and its kin look up.
+//! Looks up names and oids for the input and output functions of `regclass` and the other reg types.
 
 use crate::{CatalogContext, object_name, object_oid};
 use quiver_base::{Result, SqlType};

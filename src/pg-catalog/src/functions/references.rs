@@ -1,5 +1,5 @@
-//! What the reg types read and print: oids of relations, types, functions, operators, schemas, roles and text search objects by name,
-//! and names by oid.
+//! The input and output of the reg types: converts the names of relations, types, functions, operators, schemas, roles and text
+//! search objects to oids and back.
 
 use crate::context::CatalogContext;
 use crate::context::names::{
@@ -90,7 +90,7 @@ pub(crate) fn find(context: &CatalogContext, ty: &SqlType, name: &str) -> Result
     }
 }
 
-/// How an oid prints; `None` prints as the number.
+/// The text form of an oid. With `None`, the number is printed.
 pub(crate) fn object_name(context: &CatalogContext, ty: &SqlType, oid: i64) -> Option<String> {
     let oid = u32::try_from(oid).ok()?;
     if oid == 0 {
@@ -244,7 +244,7 @@ fn operator_with_arguments(types_named: Types<'_>, text: &str) -> Result<Option<
             && is(row, "oprright", right)
     };
     let mut found: Vec<_> = table.rows.iter().filter(fits).collect();
-    // PostgreSQL's own first, as pg_catalog is searched first.
+    // Built-in operators come first, because `pg_catalog` is searched first.
     found.sort_by_key(|row| number(table, row, "oprnamespace") != Some(PG_CATALOG));
     Ok(found.first().and_then(|row| number(table, row, "oid")))
 }

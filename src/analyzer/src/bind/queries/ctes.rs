@@ -1,7 +1,5 @@
-//! WITH queries. The plan of one is used wherever it is read, and its rows are shared if it is volatile, locks rows or is
-//! MATERIALIZED.
-//! In a recursive query the first term decides the columns, and the second
-//! reads a work table that has them.
+//! WITH queries. The plan of a WITH query is inserted wherever it is read, and its rows are shared if it is volatile, locks rows
+//! or is MATERIALIZED. In a recursive query the first term decides the columns, and the second reads a work table that has them.
 
 use super::from::{renamed, scan};
 use super::set_operations::{common_types, keeps_duplicates};
@@ -165,7 +163,7 @@ impl Analyzer<'_> {
             self.with(with, Some(query))?;
         }
         let mut first = self.body(left, &[], Untyped::AsText)?;
-        // Later rounds may have other scales than the first, unless the statement has given the column one.
+        // Later iterations may have different scales from the first, unless the statement declares the column's scale.
         let own_scales = |at| {
             Some(first.type_at(at))
                 .filter(|ty| rounds_by_modifier(ty) && !modifiers::keeps(&first.plan, at))
@@ -181,7 +179,7 @@ impl Analyzer<'_> {
             ..AnalyzedQuery::new(first.typed_as(&types, self.binder)?, names)
         };
         first.plan = with_plain_fields(first.plan)?;
-        // Later rounds may have NULL where the first has none.
+        // Later iterations may produce NULL where the first does not.
         let fields =
             first.plan.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
         let table = self.qualifier(name);
@@ -197,7 +195,7 @@ impl Analyzer<'_> {
         self.ctes.push(Cte { name: name.to_owned(), rows, is_step: true, once: None });
         let next = self.body(right, &[], Untyped::Kept)?;
         if !check_term(&next.plan, right, &own, name).map_err(from_datafusion)? {
-            // The name meant a WITH query further in.
+            // The name referred to a nested WITH query, so this query is not recursive.
             let mut rows =
                 self.set_operation(SetOperator::Union, quantifier, first, next, Untyped::AsText)?;
             let order = match &query.order_by {
@@ -272,8 +270,9 @@ fn with_plain_fields(term: LogicalPlan) -> Result<LogicalPlan> {
     project(term, outputs)
 }
 
-/// Whether a term reads the work table of this name. 42P19 where PostgreSQL cannot say what the rows of one step are: each of them has to be used once, by itself.
-/// Released versions accept an outer join or an aggregate over these rows, so that stays valid where a step without rows can end the query.
+/// Whether a term reads the work table of this name. Raises 42P19 for the uses that PostgreSQL forbids: each row of an iteration
+/// must be used once, independently of the others. Released versions accept an outer join or an aggregate over these rows, so
+/// these stay valid where an iteration without rows can end the query.
 fn check_term(term: &LogicalPlan, tree: &SetExpr, name: &str, written: &str) -> DfResult<bool> {
     let refused = |what: &str| {
         let message = format!("recursive reference to query \"{written}\" must not appear {what}");

@@ -1,4 +1,4 @@
-//! FROM clauses: which relations there are, by which names, and what each of them may refer to.
+//! Analyses FROM clauses: their relations, the names of these, and the relations that each may refer to.
 
 use super::inherited_order::with_sort_kept;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
@@ -21,16 +21,16 @@ use quiver_parser::{at_name, at_span, folded, select_all};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// A part of a FROM clause: its rows, and what the rest of the statement sees of it.
+/// A part of a FROM clause: its plan, and the names that it makes visible to the rest of the statement.
 pub(super) struct FromItem {
     pub plan: LogicalPlan,
     pub visible: Visible,
 }
 
-/// What stands before a relation in its FROM clause, the nearest first. A lateral relation may refer to it.
+/// The items that precede a relation in its FROM clause, the nearest first. A lateral relation may refer to them.
 struct Before<'a> {
     visible: &'a Visible,
-    /// Whether a RIGHT or FULL JOIN forbids that.
+    /// Whether a RIGHT or FULL JOIN forbids references to these items.
     is_barred: bool,
     rest: Option<&'a Before<'a>>,
 }
@@ -215,7 +215,7 @@ impl Analyzer<'_> {
         let mut rows = self.in_clause(Clause::FromFunction, read)?;
         let has_left_side = !std::mem::take(&mut self.scope.visible).relations.is_empty();
         self.scope.barred.clear();
-        // The engine knows the right side of a lateral join by this node.
+        // The engine recognises the right side of a lateral join by this node.
         if has_left_side && !before.is_barred && quiver_exec::is_correlated(&rows.plan) {
             // The order decides which rows a LIMIT returns.
             let is_needed = self.scope.locked.has_limit && !self.scope.locked.is_sorted;
@@ -344,7 +344,7 @@ impl Analyzer<'_> {
         Ok(FromItem { plan, visible: Visible::of(self.scope.relations.len() - 1) })
     }
 
-    /// 42712: two relations of one FROM may not have one name, unless they are tables of two schemas.
+    /// Raises 42712 if two relations of a FROM clause have the same name, unless they are tables in different schemas.
     pub(super) fn check_names(&self, left: &Visible, right: &Visible) -> Result<()> {
         for relation in right.relations.iter().map(|at| &self.scope.relations[*at]) {
             let clashes = |other: &Relation| {

@@ -36,7 +36,7 @@ pub(super) struct Functions<'t> {
 }
 
 struct Call<'t> {
-    /// The name by which it is looked up.
+    /// The name by which the function is looked up.
     name: String,
     /// The function's name without a schema.
     label: String,
@@ -48,9 +48,9 @@ struct Call<'t> {
 
 /// The columns that a call gives.
 struct Outputs {
-    /// A column without a name of its own is called as the function.
+    /// The columns. One without a name is named after the function.
     columns: Vec<(Option<String>, Expr)>,
-    /// What they unnest; empty if the function returns one row.
+    /// The lists that the columns unnest; empty if the function returns one row.
     lists: Vec<Expr>,
 }
 
@@ -75,7 +75,7 @@ impl<'t> Call<'t> {
         Call { name: function_name(name), label, written: name.clone(), args, definitions: Vec::new() }
     }
 
-    /// An item of ROWS FROM. The parser gives its column definitions as casts behind an operator AS.
+    /// Reads an item of ROWS FROM. The parser represents its column definitions as casts after an AS operator.
     fn of_item(item: &'t ast::Expr) -> Result<Call<'t>> {
         let definition = |cast: &'t ast::Expr| match cast {
             ast::Expr::Cast { expr, data_type, .. } if let ast::Expr::Identifier(name) = &**expr => {
@@ -242,7 +242,7 @@ impl Analyzer<'_> {
             if lists.is_empty() {
                 let typing = self.typing();
                 lists.push(typing.call("make_array", vec![lit(true)])?);
-                // Beside other functions the one row of a plain function is the first, and NULL follows.
+                // Alongside other functions, a scalar function has its value in the first row and NULL in the rest.
                 for (_, value) in columns.iter_mut().filter(|_| !is_alone) {
                     let first = (boxed(unnested(lists[0].clone(), &typing)?), boxed(std::mem::take(value)));
                     *value = choices::case(Case::new(None, vec![first], None), &typing)?;
@@ -268,7 +268,8 @@ impl Analyzer<'_> {
         Ok(AnalyzedQuery::new(project(input, values)?, names))
     }
 
-    /// The rows of a function that is read as a table: a system relation, or a series of integers, which is made as it is read.
+    /// The rows of a function that is scanned like a table: `read_parquet`, a system relation, or a lazily generated series of
+    /// integers.
     fn scanned_function(&mut self, call: &Call<'_>, args: &[Expr]) -> Result<Option<LogicalPlan>> {
         if call.name == READ_PARQUET {
             return self.read_parquet(args).map(Some);

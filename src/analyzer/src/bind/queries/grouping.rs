@@ -26,7 +26,7 @@ use quiver_types::from_datafusion;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-/// The most grouping sets, and the most parts of a CUBE, as in PostgreSQL.
+/// The maximum numbers of grouping sets and of CUBE elements, as in PostgreSQL.
 const SETS_MAX: usize = 4_096;
 const CUBE_MAX: usize = 12;
 
@@ -45,7 +45,7 @@ fn is_aggregate(expr: &Expr) -> bool {
 }
 
 impl Analyzer<'_> {
-    /// `None` without a GROUP BY.
+    /// Analyses GROUP BY into grouping sets. Returns `None` if there is no GROUP BY.
     pub(super) fn group_by(&mut self, clause: &GroupByExpr, targets: &mut Targets) -> Result<Option<Sets>> {
         let items = match clause {
             GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
@@ -133,7 +133,7 @@ impl Analyzer<'_> {
         targets: &mut [Expr],
     ) -> Result<LogicalPlan> {
         let mut keys: Vec<Expr> = Vec::new();
-        // Two output columns of one expression are two keys where a grouping set may lack one of them.
+        // Two output columns with the same expression are separate keys if a grouping set may omit one of them.
         let (has_sets, mut key_targets) = (sets.len() > 1, Vec::new());
         let mut key_of = |target: usize| {
             let key = without_text_label(targets[target].clone());
@@ -150,7 +150,7 @@ impl Analyzer<'_> {
             set.retain(|key| seen.insert(*key));
         }
 
-        // `calls` are the parts of the targets that the aggregates, in the same order, stand for.
+        // `calls` holds the parts of the targets that the aggregates replace, in the same order.
         let mut calls = Vec::new();
         let (results, mut passed): (Vec<Column>, Vec<Expr>) =
             self.scope.passed_aggregates.iter().cloned().unzip();
@@ -242,7 +242,7 @@ impl Analyzer<'_> {
         found
     }
 
-    /// The node that groups, with the values that it has for the keys and for the aggregates.
+    /// Builds the aggregation node, and returns it with the expressions that read its keys and its aggregates.
     fn aggregation(
         &self,
         mut input: LogicalPlan,
@@ -285,7 +285,7 @@ impl Analyzer<'_> {
                 _ => first.alias(names.claim("group value")),
             });
         }
-        // A key is computed below the groups where grouping sets want columns, and where a filter that is pushed down would compute
+        // A key is computed below the aggregation if grouping sets need it as a column, or if a pushed-down filter would compute
         // it again.
         let mut computed = Vec::new();
         for (at, (value, key)) in planned.iter_mut().zip(keys).enumerate() {
@@ -301,7 +301,7 @@ impl Analyzer<'_> {
             } else if let Expr::Column(column) = key {
                 std::mem::take(value).alias_qualified(column.relation.clone(), &column.name)
             } else if matches!(value, Expr::Cast(_)) {
-                // DataFusion calls a cast as what it casts.
+                // DataFusion gives a cast the same name as its operand.
                 std::mem::take(value).alias(names.claim("group key"))
             } else {
                 names.distinguish(std::mem::take(value))

@@ -20,8 +20,8 @@ use std::sync::Arc;
 /// The column with the number of a row in its subquery's order. No name in a statement is this long.
 const PLACE: &str = "number of the row in the order of the subquery that it comes from";
 
-/// The input of the calls of one node, with numbered rows if they need these. Those that do are ordered by the numbers afterwards.
-/// `is_total`: the calls are aggregates of all rows.
+/// Numbers the input rows of a node if its calls depend on their order, and orders those calls by the numbers. `is_total` means
+/// that the calls are aggregates over all rows.
 pub(super) fn numbered_for(input: LogicalPlan, calls: &mut [Expr], is_total: bool) -> Result<LogicalPlan> {
     let is_in_order = || is_total && is_top_k(&input) && !calls.iter().any(has_lookup);
     if !calls.iter().any(wants_order) || calls.iter().any(takes_peers) || is_in_order() {
@@ -64,8 +64,8 @@ fn is_ordered(name: &str) -> bool {
     name == "first_value" || is_collected(name)
 }
 
-/// Whether these are the first rows of a sort of stored ones: they come as one stream in their order, whatever reads them. A subquery that reads no
-/// table may run for many outer rows at once.
+/// Whether a plan is a top-k sort of stored rows, which arrive as one ordered stream regardless of their consumer. A subquery
+/// that reads no table may be evaluated for many outer rows in one batch.
 fn is_top_k(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(Projection { input, .. })
@@ -95,14 +95,15 @@ fn wants_order(expr: &Expr) -> bool {
     }
 }
 
-/// Whether a window without an order, all of whose rows are peers, would give something else if it had one. Those of one node have the same.
+/// Whether adding an order would change the result of a window without one, in which all rows are peers. All windows of one node
+/// have the same order.
 fn takes_peers(expr: &Expr) -> bool {
     let Expr::WindowFunction(function) = expr else { return false };
     function.params.window_frame.units != WindowFrameUnits::Rows
         || ["rank", "dense_rank", "percent_rank", "cume_dist"].contains(&called(function.fun.name()))
 }
 
-/// A plan over sorted rows with one more column: their numbers.
+/// Adds a column of row numbers to a plan over sorted rows.
 fn numbered(plan: &LogicalPlan) -> DfResult<Option<LogicalPlan>> {
     let build = |input: &LogicalPlan| -> DfResult<Option<(LogicalPlanBuilder, Expr)>> {
         let Some(input) = numbered(input)? else { return Ok(None) };
@@ -123,7 +124,7 @@ fn numbered(plan: &LogicalPlan) -> DfResult<Option<LogicalPlan>> {
         }
         LogicalPlan::Limit(limit) => match numbered(&limit.input)? {
             Some(input) => {
-                // What is cut off is what comes last by the numbers.
+                // The limit must drop the rows with the highest numbers.
                 let place = input.schema().iter().find(|(_, field)| field.name() == PLACE).map(Expr::from);
                 let by: Vec<Sort> = place.into_iter().map(|place| place.sort(true, false)).collect();
                 let input = LogicalPlanBuilder::from(input).sort(by)?.build()?;

@@ -1,5 +1,5 @@
-//! Joins and their conditions. USING and NATURAL become comparisons, and each pair of columns that they merge becomes one column of the
-//! joined rows: that of the side which always has a row, or the first of both that is not NULL.
+//! Joins and their conditions. USING and NATURAL become comparisons, and each merged pair of columns becomes one column of the
+//! result: that of the side which always has a row, or else the first of the two that is not NULL.
 
 use super::from::FromItem;
 use crate::bind::analyzer::Analyzer;
@@ -85,7 +85,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// What is visible of two sides whose columns of these names are merged, and the condition that they are equal.
+    /// Merges the columns with these names. Returns the names that are visible after the join, and the condition that the columns
+    /// are equal.
     fn merge(
         &self,
         mut left: Visible,
@@ -111,7 +112,7 @@ impl Analyzer<'_> {
             let chosen = match kind {
                 JoinType::Right => Some(1),
                 JoinType::Full => None,
-                // Of two equal values the one without a cast can be looked up.
+                // The values are equal, so prefer the one without a cast, which a lookup can use.
                 JoinType::Inner if alike[0] != values[0] && alike[1] == values[1] => Some(1),
                 _ => Some(0),
             };
@@ -139,7 +140,7 @@ fn common_names(scope: &Scope, left: &Visible, right: &Visible) -> Vec<Ident> {
         .collect()
 }
 
-/// Takes the one column of a name out of those of a side.
+/// Removes and returns the only column with this name from the columns of one side.
 fn take(scope: &Scope, columns: &mut Vec<Item>, ident: &Ident, side: &str) -> Result<Reference> {
     let name = folded(ident);
     let (state, message) = match scope.matches(columns, &name).collect() {

@@ -23,7 +23,7 @@ use std::sync::Arc;
 const ROWS_MAX: i64 = i64::MAX / 2;
 
 impl Analyzer<'_> {
-    /// The rows of a query that its LIMIT and OFFSET leave.
+    /// Applies the LIMIT and OFFSET of a query.
     pub(super) fn limited(&mut self, input: LogicalPlan, query: &ast::Query) -> Result<LogicalPlan> {
         let (limit, offset) = match &query.limit_clause {
             None => (None, None),
@@ -148,7 +148,7 @@ impl Analyzer<'_> {
         project(join(counts, JoinType::Inner, rows, None)?, outputs)
     }
 
-    /// A count of rows, as a bigint. It sees no column of the query's own.
+    /// Analyses a row count as a bigint. It cannot refer to the query's own columns.
     fn row_count(&mut self, count: &ast::Expr, clause: Clause) -> Result<Expr> {
         self.in_new_scope(|this| {
             let count = this.expression(count, clause)?;
@@ -169,7 +169,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// 2201W and 2201X for counts that are known to be negative.
+/// Raises 2201W or 2201X for a count that is known to be negative.
 pub(in crate::bind) fn check_counts(limit: &Limit) -> Result<()> {
     fn is_negative(count: &Expr) -> bool {
         match count {

@@ -17,8 +17,8 @@ use quiver_functions::pgvector::Distance;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// The plan with a column for each score in `exprs`, which then read these columns. A search supplies such a column, whereas each sort
-/// and window above it would parse the texts again.
+/// Adds a column to the plan for each score in `exprs`, and rewrites `exprs` to read these columns. A search supplies such a
+/// column, whereas each sort and window above it would parse the texts again.
 pub(super) fn lift_scores(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
     let is_of_row = |part: &Expr| {
         let has_window = || contains(part, |part| matches!(part, Expr::WindowFunction(_)));

@@ -27,7 +27,7 @@ use datafusion::sql::sqlparser::ast::{Distinct, OrderByExpr, Select};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::collections::HashSet;
 
-/// Refuses what the parser reads and PostgreSQL does not have, or what is not there.
+/// Refuses clauses that the parser accepts but that PostgreSQL lacks or Quiver does not support.
 fn check_clauses(select: &Select) -> Result<()> {
     if select.into.is_some() {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here"));
@@ -233,8 +233,9 @@ impl Analyzer<'_> {
         Ok(self.locked(plan, !self.scope.has.sets))
     }
 
-    /// DataFusion takes a call with constant arguments for a constant, and drops a sort by `nextval('s')`. It keeps one by an
-    /// expression that also has a volatile call without arguments. `random()` would use up the numbers of a seeded session.
+    /// DataFusion treats a call with constant arguments as a constant, and drops a sort by `nextval('s')`. It keeps the sort if
+    /// the expression also has a volatile call without arguments. `random()` cannot be that call, because it would consume the
+    /// numbers of a seeded session.
     fn keep_volatile_keys(&self, order: &[SortKey], targets: &mut Targets) -> Result<()> {
         for key in order {
             let expr = &mut targets.exprs[key.target];
@@ -249,7 +250,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// The output columns of the rows that DISTINCT ON keeps, which has the first `count` keys of the order.
+    /// The output columns of the rows that DISTINCT ON keeps. Its keys are the first `count` keys of the order.
     fn distinct_outputs(
         &self,
         mut plan: LogicalPlan,
@@ -275,7 +276,7 @@ impl Analyzer<'_> {
         self.outputs_in_order(kept, targets, false, &order[..count])
     }
 
-    /// Rows that are no SELECT, with an ORDER BY that may have any expressions over their columns.
+    /// Sorts the rows of a query that is not a SELECT. The ORDER BY may have any expressions over its columns.
     pub(super) fn sorted_rows(
         &mut self,
         rows: AnalyzedQuery,
@@ -302,7 +303,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Makes text of the output columns that have no type, or takes them out for the query's reader.
+    /// Converts untyped output columns to text, or returns them so that the consumer of the query can type them.
     fn resolve_untyped(&self, targets: &mut Targets, untyped: Untyped) -> Result<Vec<(usize, Expr)>> {
         let (typing, mut kept) = (self.typing(), Vec::new());
         for (at, target) in targets.exprs.iter_mut().enumerate().filter(|(_, target)| is_untyped(target)) {
@@ -315,8 +316,8 @@ impl Analyzer<'_> {
         Ok(kept)
     }
 
-    /// The output columns under names of their own, and these names. A computed column is not called as a column below it is:
-    /// DataFusion takes `a` and `t.a` for ambiguous where its rules put them side by side.
+    /// Gives the output columns unique names, and returns them with these names. A computed column never has the name of an input
+    /// column, because DataFusion finds `a` and `t.a` ambiguous when its rules put them side by side.
     fn named_outputs(&self, input: &LogicalPlan, targets: &Targets) -> (Vec<Expr>, UniqueNames) {
         let fields =
             self.scope.relations.iter().flat_map(|relation| &relation.fields).chain(input.schema().fields());
@@ -330,7 +331,7 @@ impl Analyzer<'_> {
         (targets.exprs.iter().zip(&targets.names).map(output).collect(), taken)
     }
 
-    /// The output columns, sorted. What a key reads beside them is carried up to the sort and dropped behind it.
+    /// Computes and sorts the output columns. Other columns that a sort key reads are kept until the sort and dropped after it.
     fn outputs_in_order(
         &self,
         mut input: LogicalPlan,

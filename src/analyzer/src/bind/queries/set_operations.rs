@@ -1,4 +1,4 @@
-//! UNION, INTERSECT, EXCEPT and DISTINCT. Every column of a set operation has the type in which its two arms meet.
+//! UNION, INTERSECT, EXCEPT and DISTINCT. Each column of a set operation has the common type of its two arms.
 
 use super::windows::lift_windows;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
@@ -36,7 +36,7 @@ impl AnalyzedQuery {
         own.unwrap_or(SqlType::Unknown)
     }
 
-    /// The plan with its columns brought to types. `None` leaves a column as it is, or makes it text if it has no type.
+    /// Casts the plan's columns to `types`. `None` leaves a column unchanged, or makes it text if it is untyped.
     pub(in crate::bind) fn typed_as(self, types: &[Option<SqlType>], binder: &Binder) -> Result<LogicalPlan> {
         let typing = binder.typing(self.plan.schema().as_ref());
         let (mut outputs, mut is_changed) = (columns(&self.plan), false);
@@ -57,7 +57,7 @@ impl AnalyzedQuery {
         if is_changed { project(self.plan, outputs) } else { Ok(self.plan) }
     }
 
-    /// Gives the columns that were left without a type those of the columns that they are stored in.
+    /// Gives untyped columns the types of the columns in which they will be stored.
     pub(in crate::bind) fn stored_in(self, columns: &[SqlType], binder: &Binder) -> Result<LogicalPlan> {
         let wanted = |(at, ty): (usize, &SqlType)| {
             self.untyped_at(at).map(|value| match value {
@@ -70,7 +70,7 @@ impl AnalyzedQuery {
     }
 }
 
-/// The types in which the columns of two arms meet; 42601 if they are not as many.
+/// The common column types of two arms. Raises 42601 if the arms have different numbers of columns.
 pub(super) fn common_types(
     op: SetOperator,
     left: &AnalyzedQuery,
@@ -123,7 +123,7 @@ impl Analyzer<'_> {
             }
             _ => (quantifier, [left, right]),
         };
-        // A column of NULLs only fits the type of any later arm. PostgreSQL makes it text; released versions did not.
+        // A column that has only NULLs fits the type of any later arm. PostgreSQL makes it text; released versions did not.
         let kept = |at: usize| {
             let stand_in = self.binder.stand_in([left.untyped_at(at)?, right.untyped_at(at)?].into_iter());
             Some((at, stand_in.or_else(|| (left.is_null_at(at) && right.is_null_at(at)).then(null))?))
@@ -191,7 +191,7 @@ fn numbered(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
     project(lift_windows(input, &mut outputs)?, outputs)
 }
 
-/// The different rows of a plan.
+/// Removes duplicate rows from a plan.
 pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
     check_equality(&input)?;
     let input = Arc::new(in_one_form(input, binder)?);
@@ -215,7 +215,7 @@ pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPla
     )
 }
 
-/// The expressions by which the rows of a plan are equal, one for each column.
+/// The expressions by which the rows of a plan are compared, one for each column.
 fn row_keys(plan: &LogicalPlan, key_of: fn(&Expr, &SqlType) -> Option<Expr>) -> Vec<Expr> {
     let key = |(at, column): (usize, Expr)| {
         let ty = SqlType::of_field(plan.schema().field(at));
@@ -224,7 +224,7 @@ fn row_keys(plan: &LogicalPlan, key_of: fn(&Expr, &SqlType) -> Option<Expr>) -> 
     columns(plan).into_iter().enumerate().map(key).collect()
 }
 
-/// Rows in which equal values are stored alike.
+/// Normalises the rows so that equal values have the same stored form.
 fn in_one_form(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
     if !input.schema().fields().iter().any(|field| SqlType::of_field(field) == Some(SqlType::Bpchar(None))) {
         return Ok(input);

@@ -1,5 +1,5 @@
-//! Moves the calls of set-returning functions out of expressions into plan nodes. Calls side by side give their rows in step, and the
-//! shorter sets are filled up with NULL. A call within another is evaluated first.
+//! Moves the calls of set-returning functions out of expressions into plan nodes. Calls at the same level produce their rows in
+//! lockstep, and shorter sets are padded with NULL. A nested call is evaluated first.
 
 use super::windows::lift_windows;
 use crate::bind::build::{
@@ -19,7 +19,7 @@ pub(in crate::bind) fn has_set(expr: &Expr) -> bool {
     contains(expr, |part| matches!(part, Expr::Unnest(_)))
 }
 
-/// The plan with a column for each call in `exprs`, which then read these columns.
+/// Adds a column to the plan for each call in `exprs`, and rewrites `exprs` to read these columns.
 pub(in crate::bind) fn lift_sets(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
     lift(plan, exprs, None)
 }

@@ -46,7 +46,7 @@ impl SortKey {
 }
 
 impl Analyzer<'_> {
-    /// The keys of an ORDER BY. One that is repeated decides nothing and is left out.
+    /// Analyses the keys of an ORDER BY. A repeated key has no effect and is left out.
     pub(super) fn order_by(
         &mut self,
         written: &[OrderByExpr],
@@ -64,7 +64,8 @@ impl Analyzer<'_> {
         Ok(order)
     }
 
-    /// Makes the keys of DISTINCT ON the first of the order, and returns how many they are; 42P10 if another key comes before one.
+    /// Puts the keys of DISTINCT ON at the start of the order, and returns their number. Raises 42P10 if another key precedes one
+    /// of them.
     pub(super) fn distinct_on_keys(
         &mut self,
         written: &[ast::Expr],
@@ -146,7 +147,7 @@ pub(super) fn sorted(input: LogicalPlan, order: Vec<Sort>, binder: &Binder) -> R
     Ok(LogicalPlan::Sort(datafusion::logical_expr::Sort { expr, input: Arc::new(input), fetch: None }))
 }
 
-/// Of the rows that are equal in the first `count` keys of an order, the first.
+/// Keeps the first row of each group of rows that are equal in the first `count` keys of an order.
 pub(super) fn distinct_on(
     input: LogicalPlan,
     outputs: Vec<Expr>,
@@ -155,7 +156,8 @@ pub(super) fn distinct_on(
     binder: &Binder,
 ) -> Result<LogicalPlan> {
     let typing = binder.typing(input.schema().as_ref());
-    // The keys of the groups stay as they are, unless equal values differ in their bytes. DataFusion wants them at the head of the order.
+    // The group keys stay unchanged, unless equal values differ in their bytes. DataFusion requires them at the start of the
+    // order.
     let choosing = keys::sorted_in_group(order.split_off(count), &typing)?;
     for key in &mut order {
         key.expr = typing.in_one_form(std::mem::take(&mut key.expr))?;

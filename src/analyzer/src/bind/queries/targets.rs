@@ -1,5 +1,5 @@
-//! The target list of a SELECT: its output columns, and behind them the expressions that it only sorts or groups by. ORDER BY, GROUP BY
-//! and DISTINCT ON refer to targets by position, so that an expression is computed once however often it is named.
+//! The target list of a SELECT: its output columns, followed by the expressions that it only sorts or groups by. ORDER BY, GROUP
+//! BY and DISTINCT ON refer to targets by position, so that an expression is computed once however often it is named.
 
 use crate::bind::analyzer::Analyzer;
 use crate::bind::clause::Clause;
@@ -18,12 +18,12 @@ use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::{at_span, column_name, expanded_row, folded};
 
-/// The most output columns, as in PostgreSQL.
+/// The maximum number of output columns, as in PostgreSQL.
 const OUTPUTS_MAX: usize = 1_664;
 
 pub(super) struct Targets {
     pub exprs: Vec<Expr>,
-    /// The names of the first of them, which are the output columns.
+    /// The names of the output columns, which are the first targets.
     pub names: Vec<String>,
     /// The collations of the output columns.
     pub collations: Vec<Derivation>,
@@ -169,16 +169,16 @@ impl Analyzer<'_> {
         })
     }
 
-    /// The target that a key of ORDER BY, GROUP BY or DISTINCT ON means; it is added if there is none. By itself a name may be an output
-    /// column, and a number is a position. Within an expression, names are those of FROM.
-    /// The collation is that of the key, since keys that differ only in their collations share a target.
+    /// Finds the target that a key of ORDER BY, GROUP BY or DISTINCT ON refers to, and adds it if there is none. A bare name may
+    /// be an output column, and a bare number is a position. Within an expression, names refer to the FROM clause. The collation
+    /// is that of the key, since keys that differ only in their collations share a target.
     pub(super) fn target_of(
         &mut self,
         key: &ast::Expr,
         targets: &mut Targets,
         clause: Clause,
     ) -> Result<(usize, Derivation)> {
-        // In GROUP BY a column of FROM goes before an output column.
+        // In GROUP BY, a column of FROM takes precedence over an output column.
         let is_column =
             |name| clause == Clause::GroupBy && !matches!(self.scope.column(&folded(name)), Match::None);
         let named = match bare(key) {
@@ -206,7 +206,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The output column that a name or a number means by itself.
+/// The output column that a bare name or number refers to.
 pub(super) fn output_named(
     key: &ast::Expr,
     targets: &Targets,

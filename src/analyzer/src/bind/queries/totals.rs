@@ -1,5 +1,5 @@
-//! Grand totals. ROLLUP, CUBE and GROUPING SETS with the empty set have a row for it even where nothing is read, which the engine leaves
-//! out: one row, joined to the groups, stands for it then.
+//! Grand totals. ROLLUP, CUBE and GROUPING SETS return a row for the empty grouping set even if there is no input. DataFusion
+//! omits that row, so a single row that is joined to the groups supplies it.
 
 use crate::bind::build::UniqueNames;
 use datafusion::common::{JoinType, NullEquality, ScalarValue};
@@ -16,7 +16,7 @@ pub(in crate::bind) fn with_grand_total(aggregate: Aggregate) -> DfResult<Logica
     if !has_empty_set(&aggregate) {
         return LogicalPlan::Aggregate(aggregate).recompute_schema();
     }
-    // Between the keys and the aggregates is a column of the engine's own, which is gone once it has resolved `grouping`.
+    // DataFusion puts an internal column between the keys and the aggregates, and removes it once it has resolved `grouping`.
     let keys = aggregate.schema.fields().len() - aggregate.aggr_expr.len() - 1;
     let mut names = UniqueNames::beside(&LogicalPlan::Aggregate(aggregate.clone()));
     let rows = count(lit(1)).alias(names.claim("rows"));
@@ -24,7 +24,7 @@ pub(in crate::bind) fn with_grand_total(aggregate: Aggregate) -> DfResult<Logica
     let groups = Aggregate::try_new(aggregate.input, aggregate.group_expr, with_rows)?;
     let schema = groups.schema.clone();
     let column = |at: usize| Expr::from(schema.qualified_field(at));
-    // A group has a count, though it be 0.
+    // A real group always has a count, even if it is 0.
     let nothing = column(schema.fields().len() - 1).is_null();
     let mut columns: Vec<Expr> = (0..keys).map(column).collect();
     for (at, expr) in aggregate.aggr_expr.iter().enumerate() {
@@ -65,12 +65,12 @@ fn has_empty_set(aggregate: &Aggregate) -> bool {
     }
 }
 
-/// What an aggregate that is not NULL for no rows gives then.
+/// The result of an aggregate over no rows, if that is not NULL.
 fn of_nothing(expr: &Expr) -> Option<ScalarValue> {
     let Expr::AggregateFunction(function) = expr.clone().unalias() else { return None };
     match function.func.name() {
         "count" | "regr_count" => Some(ScalarValue::Int64(Some(0))),
-        // No key is one of the group.
+        // The empty grouping set contains none of the keys.
         "grouping" => Some(ScalarValue::Int32(Some((1 << function.params.args.len()) - 1))),
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! VALUES: every column has the type in which its rows meet.
+//! VALUES lists. Each column has the common type of its rows.
 
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{call, has_subquery, null, one_row, project, union};

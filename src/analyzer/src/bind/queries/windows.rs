@@ -7,7 +7,7 @@ use quiver_base::Result;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// The plan with a column for each call in `exprs`, which then read these columns.
+/// Adds a column to the plan for each call in `exprs`, and rewrites `exprs` to read these columns.
 pub(super) fn lift_windows(mut plan: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
     let mut calls = Vec::new();
     exprs.iter().for_each(|expr| collect(expr, |part| matches!(part, Expr::WindowFunction(_)), &mut calls));

@@ -28,10 +28,11 @@ use quiver_types::{CastContext, from_datafusion};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-/// The most expressions in a compiled body. The statements after an IF are compiled once for each branch that reaches them.
+/// The maximum number of expressions in a compiled body. The statements after an IF are compiled once for each branch that
+/// reaches them.
 const EXPRESSIONS_MAX: usize = 256;
 
-/// How many compiled functions may call each other. This also refuses a recursion.
+/// The maximum depth of calls between compiled functions. The limit also refuses recursion.
 const NESTING_MAX: u8 = 4;
 
 /// Prefixes of the names of stable functions whose result does not depend on the session, unless they work on times.
@@ -233,7 +234,7 @@ impl Compiler<'_> {
 }
 
 impl Binder {
-    /// This binder of the server, with the functions that the expressions of an index call.
+    /// Adds the functions that the expressions of an index call to a binder that has no session.
     pub fn with_routines(self, copies: &[&RoutineCopy]) -> Binder {
         if copies.is_empty() {
             return self;
@@ -275,7 +276,7 @@ impl Binder {
         let body = compiler.body(&inputs)?;
         let text_search = self.database.text_search_copy(compiler.text_search);
         self.reads.compiled.lock().add(&self.database, routine, &text_search);
-        // Plans and the filter cache know a function by its name, so the name must change with the results.
+        // Plans and the filter cache identify a function by its name, so the name must change whenever the results may.
         let mut digest = DefaultHasher::new();
         (
             &routine.body,

@@ -20,10 +20,10 @@ use quiver_types::CastContext;
 use std::cell::Cell;
 use std::sync::Arc;
 
-/// How many inlined functions may call each other. This also ends the expansion of a recursive function.
+/// The maximum depth of inlined calls. The limit also ends the expansion of a recursive function.
 pub(super) const NESTING_MAX: u8 = 3;
 
-/// The most nodes in an argument, which is copied for each use of its parameter.
+/// The maximum number of nodes in an argument, which is copied for each use of its parameter.
 const ARGUMENT_NODES_MAX: usize = 32;
 
 fn can_be_repeated(arg: &Expr) -> bool {

@@ -24,7 +24,7 @@ use quiver_types::oids::{relation_of_row_type, told_oid, type_oid};
 use quiver_types::without_modifier;
 use std::sync::Arc;
 
-/// How many defaults may call functions that use their own defaults. OR REPLACE can make them circular.
+/// The maximum depth of defaults that call functions with defaults of their own. OR REPLACE can make them circular.
 const NESTING_MAX: u8 = 16;
 
 /// An argument as a call gives it.

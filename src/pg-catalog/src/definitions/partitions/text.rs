@@ -22,7 +22,7 @@ pub(super) fn key_definition(table: &Table) -> Option<String> {
         PartitionStrategy::List => "LIST",
         PartitionStrategy::Hash => "HASH",
     };
-    // Ranges go by bytes, so a key over a column that is ordered by a language was declared with such a collation.
+    // Ranges use byte order, so a key over a column with a linguistic collation must have been declared with a bytewise one.
     let has_language = |id: &ColumnId| {
         let collation =
             table.columns.iter().find(|column| column.id == *id).and_then(|it| it.collation.as_deref());
