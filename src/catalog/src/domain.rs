@@ -44,7 +44,8 @@ pub fn domain_of(declared: u32) -> u32 {
 }
 
 impl crate::Database {
-    /// The domains of the items and attributes of a type, at any depth. `declared` is its oid if it is a domain or an array of one.
+    /// The domains of the items and attributes of a type, at any depth. `declared` is its oid if it is a domain or an array of
+    /// one.
     pub fn inner_domains(&self, ty: &SqlType, declared: Option<u32>) -> Vec<u32> {
         let all = |ty: &SqlType, declared: Option<u32>| {
             self.domain_chain(declared).map(|it| it.oid).chain(self.inner_domains(ty, declared))
@@ -86,8 +87,8 @@ pub struct DomainCheck {
     pub is_unvalidated: bool,
 }
 
-/// Stores a domain's type. The serialised form of a type leaves out the precision of seconds and the fields of an interval, so a type that
-/// has them is also stored as text. Older nodes ignore that key, and with it the modifier, as they always have.
+/// Stores a domain's type. The serialised form of a type leaves out the precision of seconds and the fields of an interval, so a
+/// type that has them is also stored as text. Older nodes ignore that key, and with it the modifier, as they always have.
 mod base_type {
     use quiver_base::SqlType;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

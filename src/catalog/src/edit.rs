@@ -273,7 +273,8 @@ impl Catalog {
         }
     }
 
-    /// The catalog with a sequence's durable position moved. Version and definitions stay: nothing that a plan depends on changed.
+    /// The catalog with a sequence's durable position moved. Version and definitions stay: nothing that a plan depends on
+    /// changed.
     pub fn with_sequence_position(
         &self,
         database: DatabaseId,

@@ -50,7 +50,8 @@ pub struct Subscription {
     pub slot: Option<String>,
     /// Whether it was enabled in its `home`.
     pub is_enabled: bool,
-    /// The cluster and the database in which it was created or last enabled. A clone or a restored backup must leave the slot alone.
+    /// The cluster and the database in which it was created or last enabled. A clone or a restored backup must leave the slot
+    /// alone.
     pub home: (u64, DatabaseId),
     /// The options that only its worker reads.
     pub options: BTreeMap<String, String>,

@@ -4,7 +4,8 @@ use crate::{Constraint, ConstraintKind, Index, IndexMethod, KeyColumn, Table};
 use quiver_base::{ColumnId, IndexId, SqlType};
 use serde::{Deserialize, Serialize};
 
-/// The operator by which an exclusion constraint compares a key. Two rows conflict if all operators of the constraint return true.
+/// The operator by which an exclusion constraint compares a key. Two rows conflict if all operators of the constraint return
+/// true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExclusionOperator {
     /// `=`.

@@ -191,7 +191,8 @@ pub struct Database {
     /// The ACLs and default privileges that statements have changed. [`Database::acl`] knows the others.
     #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
     pub acls: OrdMap<Securable, Arc<Acl>>,
-    /// Whether objects without a stored ACL grant everything to PUBLIC, as they do in every database of a release without privileges.
+    /// Whether objects without a stored ACL grant everything to PUBLIC, as they do in every database of a release without
+    /// privileges.
     #[serde(default = "is_open_unless_stored", skip_serializing_if = "Clone::clone")]
     pub open_access: bool,
     /// Finds objects by their names. It is derived from the objects.
@@ -296,8 +297,8 @@ pub struct Column {
     /// COLLATE, or the collation of its domain, unless it is the default: `Collation::stored_form` of `quiver_types`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<String>,
-    /// Whether it was declared with the row type of a table or a view, which restricts the changes of that relation. A column that got
-    /// such a type from a query does not, because released versions accept those changes.
+    /// Whether it was declared with the row type of a table or a view, which restricts the changes of that relation. A column
+    /// that got such a type from a query does not, because released versions accept those changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub declares_row_type: bool,
 }
@@ -477,7 +478,8 @@ impl Index {
             && self.columns.iter().all(|key| key.expression.is_none())
     }
 
-    /// Whether a plan may count on one row at most for any values of its columns. A deferrable key can have duplicates for a while.
+    /// Whether a plan may count on one row at most for any values of its columns. A deferrable key can have duplicates for a
+    /// while.
     pub fn is_strict_key(&self) -> bool {
         self.unique && self.is_plain() && self.deferral.is_never()
     }

@@ -9,9 +9,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Pairs of a key's hash and the oid of an object that has this key. Several objects may share a hash, and within one change of the catalog even
-/// a name, so a look-up compares the objects that it finds. The second set has the name of each relation and constraint, whatever its schema,
-/// with the oid of its table, view or sequence.
+/// Pairs of a key's hash and the oid of an object that has this key. Several objects may share a hash, and within one change of
+/// the catalog even a name, so a look-up compares the objects that it finds. The second set has the name of each relation and
+/// constraint, whatever its schema, with the oid of its table, view or sequence.
 #[derive(Clone, Debug, Default)]
 pub struct Keys(OrdSet<(u64, u32)>, OrdSet<(Arc<str>, u32)>, PartitionTrees);
 
@@ -99,7 +99,8 @@ impl Database {
         sequences.filter(move |sequence| sequence.owned_by.is_some_and(|(owner, _)| owner == table))
     }
 
-    /// The tables, views and sequences of all schemas that have this name, and the tables that have an index or a constraint with this name.
+    /// The tables, views and sequences of all schemas that have this name, and the tables that have an index or a constraint with
+    /// this name.
     pub fn relations_using_name(&self, name: &str) -> impl Iterator<Item = TableId> + use<'_> {
         let name = Arc::<str>::from(name);
         self.keys.1.range((name.clone(), 0)..=(name, u32::MAX)).map(|(_, oid)| TableId(*oid))
@@ -124,7 +125,8 @@ impl Database {
         names.into_iter().map(|name| (name.as_str().into(), oid)).collect()
     }
 
-    /// Puts a schema in place of the one that has its name. The objects of the old one stay behind, so this is not for a stored catalog.
+    /// Puts a schema in place of the one that has its name. The objects of the old one stay behind, so this is not for a stored
+    /// catalog.
     pub(super) fn replace_schema(&mut self, schema: &Schema) {
         if let Some(old) = self.schema_named(&schema.name).map(|it| it.id) {
             self.schemas.remove(&old);

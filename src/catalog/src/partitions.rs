@@ -1,5 +1,5 @@
-//! Declarative partitioning as the catalog stores it. A partitioned table has a partition key and no shards. Each partition is a table of
-//! its own that names its parent and its bound, so adding a partition logs no list of its siblings.
+//! Declarative partitioning as the catalog stores it. A partitioned table has a partition key and no shards. Each partition is a
+//! table of its own that names its parent and its bound, so adding a partition logs no list of its siblings.
 //!
 //! A partition may order and number its columns differently from its parent. Columns correspond by name.
 

@@ -1,5 +1,5 @@
-//! The retained past of a database's catalog: for each recent change, its time and the edits that undo it. The shards and columns that
-//! these edits name keep their data. See docs/internals/clones.md.
+//! The retained past of a database's catalog: for each recent change, its time and the edits that undo it. The shards and columns
+//! that these edits name keep their data. See docs/internals/clones.md.
 
 use super::{Catalog, CatalogEdit, Database, Table};
 use imbl::{OrdMap, Vector};

@@ -1,4 +1,5 @@
-//! Applies the current access rules to a catalog of the past, so that a role cannot read through the past what it is denied today.
+//! Applies the current access rules to a catalog of the past, so that a role cannot read through the past what it is denied
+//! today.
 
 use super::{Catalog, CatalogEdit, Database, Routine, Table, View};
 use quiver_base::{DatabaseId, Error, Result, SqlState, TableId};
@@ -6,7 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Catalog {
-    /// This catalog of the past with the rules of `now`. `latest` is `now` with the last versions of the objects that were dropped since.
+    /// This catalog of the past with the rules of `now`. `latest` is `now` with the last versions of the objects that were
+    /// dropped since.
     pub fn under_rules_of(&self, id: DatabaseId, latest: &Catalog, now: &Catalog) -> Catalog {
         let mut edits = Vec::new();
         if let [Some(old), Some(last), Some(new)] = [self, latest, now].map(|it| it.databases.get(&id)) {
@@ -44,7 +46,8 @@ fn with_current_policies(old: &Table, last: &Database) -> Option<CatalogEdit> {
     Some(CatalogEdit::PutTable(last.id, Arc::new(table)))
 }
 
-/// A view that has changed keeps its old query, but reads with the rights of the current role. The old query may show more than the new one.
+/// A view that has changed keeps its old query, but reads with the rights of the current role. The old query may show more than
+/// the new one.
 fn without_old_rights(old: &View, last: &Database) -> Option<CatalogEdit> {
     let new = last.views.get(&old.id).filter(|_| !last.tables.contains_key(&old.id))?;
     let gains_barrier =
@@ -59,8 +62,8 @@ fn without_old_rights(old: &View, last: &Database) -> Option<CatalogEdit> {
     Some(CatalogEdit::PutView(last.id, Arc::new(view)))
 }
 
-/// Gives their current definitions to the functions that can decide what a role sees: those of policies and views, those with SECURITY
-/// DEFINER, and all that they may call.
+/// Gives their current definitions to the functions that can decide what a role sees: those of policies and views, those with
+/// SECURITY DEFINER, and all that they may call.
 fn current_guards(old: &Database, last: &Database, new: &Database) -> Vec<CatalogEdit> {
     let is_unchanged = |routine: &&Arc<Routine>| old.routines.get(routine.oid) == Some(*routine);
     if last.routines.iter().all(|routine| is_unchanged(&routine)) {
@@ -94,7 +97,8 @@ fn policy_calls(table: &Table) -> impl Iterator<Item = &super::RoutineCall> {
     table.calls.iter().filter(|call| table.row_security.policies.iter().any(|it| it.id == call.caller))
 }
 
-/// Whether a routine may use an object of this name. A body resolves its names when it runs, so any mention counts, and so does EXECUTE.
+/// Whether a routine may use an object of this name. A body resolves its names when it runs, so any mention counts, and so does
+/// EXECUTE.
 fn may_use(body_in_lower_case: &str, name: &str) -> bool {
     let is_word_part = |c: char| c.is_alphanumeric() || c == '_';
     ["execute", &name.to_lowercase()].into_iter().any(|word| {

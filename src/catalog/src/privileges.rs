@@ -1,8 +1,9 @@
-//! Privileges, as PostgreSQL 16 defines them: the access control lists (ACLs) of a database's objects, and the checks against them.
+//! Privileges, as PostgreSQL 16 defines them: the access control lists (ACLs) of a database's objects, and the checks against
+//! them.
 //!
-//! A database stores its ACLs beside its objects, so a GRANT neither rewrites a table's definition nor waits for its writers. An object
-//! without a stored ACL has the default of its kind. In a database with open access, that default also grants everything to PUBLIC. See
-//! docs/internals/privileges.md.
+//! A database stores its ACLs beside its objects, so a GRANT neither rewrites a table's definition nor waits for its writers. An
+//! object without a stored ACL has the default of its kind. In a database with open access, that default also grants everything
+//! to PUBLIC. See docs/internals/privileges.md.
 
 mod access;
 mod acl;

@@ -143,8 +143,8 @@ impl Catalog {
         holder.is_some_and(|it| it.member_of.iter().any(|grant| grant.role == role && grant.admin))
     }
 
-    /// `member` and the roles that it reaches over memberships for which `counts` holds, the nearest first. The owner of `database` is a
-    /// member of `pg_database_owner`.
+    /// `member` and the roles that it reaches over memberships for which `counts` holds, the nearest first. The owner of
+    /// `database` is a member of `pg_database_owner`.
     pub fn roles_of(
         &self,
         member: u32,

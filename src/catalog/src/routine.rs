@@ -1,4 +1,5 @@
-//! User-defined functions and procedures. Their types are stored as oids, so that they follow changes of tables, enum types and domains.
+//! User-defined functions and procedures. Their types are stored as oids, so that they follow changes of tables, enum types and
+//! domains.
 
 use imbl::{OrdMap, OrdSet};
 use quiver_base::TableId;
@@ -62,7 +63,8 @@ pub struct Routine {
     /// The objects that its definitions use.
     #[serde(default)]
     pub resolved: super::Resolutions,
-    /// Whether the body was written after RETURN or BEGIN ATOMIC. Release 5e06989 did not record that: see [`Self::has_standard_body`].
+    /// Whether the body was written after RETURN or BEGIN ATOMIC. Release 5e06989 did not record that: see
+    /// [`Self::has_standard_body`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_standard: bool,
     /// How the result is computed, if this is an aggregate. An aggregate has no body.

@@ -1,5 +1,5 @@
-//! The copy of user-defined functions that an index expression carries. An index is compiled from its table alone, which may not be
-//! committed yet. A statement that changes one of the functions renews the copy and rebuilds the index.
+//! The copy of user-defined functions that an index expression carries. An index is compiled from its table alone, which may not
+//! be committed yet. A statement that changes one of the functions renews the copy and rebuilds the index.
 
 use super::{Database, Routine, Schema, TextSearchCopy, UserType};
 use serde::{Deserialize, Serialize};
@@ -43,8 +43,8 @@ impl RoutineCopy {
 }
 
 impl Database {
-    /// This database with the functions and types of some copies in place of its own, and without domains, collations and operators,
-    /// which are not copied.
+    /// This database with the functions and types of some copies in place of its own, and without domains, collations and
+    /// operators, which are not copied.
     #[must_use]
     pub fn with_routines(&self, copies: &[&RoutineCopy]) -> Database {
         let mut database = self.clone();

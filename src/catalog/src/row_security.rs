@@ -1,4 +1,5 @@
-//! Row-level security as the catalog stores it: the policies of a table, and the options of a view that decide whose policies apply.
+//! Row-level security as the catalog stores it: the policies of a table, and the options of a view that decide whose policies
+//! apply.
 
 use super::{Access, Table, View};
 use quiver_base::{ColumnId, TableId};
@@ -48,8 +49,8 @@ pub enum PolicyCommand {
 /// The condition of a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyCondition {
-    /// SQL text that the binder parses again. Relations are qualified, and so are the columns in subqueries, so that objects which are
-    /// created later cannot change its meaning.
+    /// SQL text that the binder parses again. Relations are qualified, and so are the columns in subqueries, so that objects
+    /// which are created later cannot change its meaning.
     pub sql: String,
     /// The tables and views that it reads, each with a column, or with column 0 for the relation itself.
     pub reads: Vec<(TableId, ColumnId)>,

@@ -1,5 +1,5 @@
-//! Collations, statistics objects, operators and casts: the objects that have neither rows nor privileges. SQL gives a cast no name,
-//! schema or owner, so it is stored in `pg_catalog` with an empty name, and belongs to the bootstrap role.
+//! Collations, statistics objects, operators and casts: the objects that have neither rows nor privileges. SQL gives a cast no
+//! name, schema or owner, so it is stored in `pg_catalog` with an empty name, and belongs to the bootstrap role.
 
 use super::{Database, Resolutions};
 use quiver_base::{ColumnId, TableId};
@@ -67,7 +67,8 @@ impl ExtendedStatistics {
     pub const KINDS: [(&str, char); 3] = [("ndistinct", 'd'), ("dependencies", 'f'), ("mcv", 'm')];
 }
 
-/// An infix operator, which is another way to call a function. The other fields are hints for PostgreSQL's planner, kept for dumps.
+/// An infix operator, which is another way to call a function. The other fields are hints for PostgreSQL's planner, kept for
+/// dumps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserOperator {
     /// The oids of the types of its operands.

@@ -10,7 +10,8 @@ pub const EXPIRATION_OPTION: &str = "ttl_expiration_expression";
 /// The option that, if it is `true`, keeps the rows of a table with a time to live from expiring.
 pub const SUSPENDED_OPTION: &str = "ttl_suspended";
 
-/// The option that a materialized view has. Its value says whether the view is populated. No statement can set a key with a space.
+/// The option that a materialized view has. Its value says whether the view is populated. No statement can set a key with a
+/// space.
 pub const MATERIALIZED_OPTION: &str = "materialized view";
 /// The option that an unlogged table has. Such a table is stored like any other.
 pub const UNLOGGED_OPTION: &str = "unlogged table";

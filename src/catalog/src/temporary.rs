@@ -1,5 +1,5 @@
-//! Tells temporary objects from permanent ones. The temporary schema exists only in the catalogs that one session sees, so it has the
-//! same oid and name in all sessions.
+//! Tells temporary objects from permanent ones. The temporary schema exists only in the catalogs that one session sees, so it has
+//! the same oid and name in all sessions.
 
 use super::{CatalogEdit, Database, Securable, Table};
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
@@ -49,8 +49,8 @@ impl Database {
             || self.tables.values().any(|it| it.is_temporary() && has_part(it))
     }
 
-    /// A temporary table after other sessions, which cannot see it, have extended its types or dropped the functions of its triggers.
-    /// `None` if they have not.
+    /// A temporary table after other sessions, which cannot see it, have extended its types or dropped the functions of its
+    /// triggers. `None` if they have not.
     pub fn renewed_temporary_table(&self, table: &Table) -> Option<Table> {
         let mut renewed = table.clone();
         for column in &mut renewed.columns {

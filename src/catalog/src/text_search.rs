@@ -1,5 +1,5 @@
-//! The text search configurations and dictionaries that statements have created, and how oids and names lead to these or to the built-in
-//! ones.
+//! The text search configurations and dictionaries that statements have created, and how oids and names lead to these or to the
+//! built-in ones.
 
 use super::{Database, Schema, Table};
 use crate::shared_serde::arc_map;
@@ -180,8 +180,8 @@ fn lookup_failed(kind: TextSearchKind, oid: u32) -> Error {
     Error::new(SqlState::INTERNAL_ERROR, format!("cache lookup failed for {} {oid}", kind.noun()))
 }
 
-/// The text search objects that an index expression needs, with their schemas. An expression is compiled from its table alone, which may
-/// not be committed yet, so it carries this copy. A statement that changes an object updates the copies.
+/// The text search objects that an index expression needs, with their schemas. An expression is compiled from its table alone,
+/// which may not be committed yet, so it carries this copy. A statement that changes an object updates the copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TextSearchCopy {
     pub(crate) objects: TextSearchObjects,
@@ -257,7 +257,8 @@ impl Database {
         }
     }
 
-    /// A copy of the objects with these oids, and of their dictionaries. Owners are left out, so that a new owner changes no table.
+    /// A copy of the objects with these oids, and of their dictionaries. Owners are left out, so that a new owner changes no
+    /// table.
     pub fn text_search_copy(&self, oids: impl IntoIterator<Item = u32>) -> TextSearchCopy {
         let (mut objects, mut schemas) = (OrdMap::new(), BTreeMap::new());
         for object in self.text_search.needed_by_all(oids).iter() {

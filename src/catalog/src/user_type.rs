@@ -57,7 +57,8 @@ impl Database {
         is_defined.then(|| self.current_type(ty)).filter(|renewed| renewed != ty)
     }
 
-    /// Whether a type has lost a label or has other attributes than it had `before`. A definition can use these without naming the type.
+    /// Whether a type has lost a label or has other attributes than it had `before`. A definition can use these without naming
+    /// the type.
     pub fn has_other_members(&self, oid: u32, before: &Self) -> bool {
         let enums = before.types.get(&oid).zip(self.types.get(&oid));
         let composites = before.composites.get(&oid).zip(self.composites.get(&oid));

@@ -12,7 +12,8 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send
     done.unwrap_or_else(|panic| Err(Error::internal(format!("a file task failed: {panic}"))))
 }
 
-/// Calls `next` on a thread of its own until it returns no item or fails, or until the stream is dropped. At most `ahead` items wait.
+/// Calls `next` on a thread of its own until it returns no item or fails, or until the stream is dropped. At most `ahead` items
+/// wait.
 pub fn read_ahead<T: Send + 'static>(
     ahead: usize,
     mut next: impl FnMut() -> Result<Option<T>> + Send + 'static,

@@ -188,7 +188,7 @@ fn respelled<'a>(text: &'a str, to: &SqlType) -> Option<Cow<'a, str>> {
         SqlType::Sparsevec(Some(size)) => {
             milvus::sparse_vector(trimmed, *size).map_or(text.into(), Cow::Owned)
         }
-        // pandas writes integers so if their column has a missing value.
+        // pandas writes integers with `.0` if their column has a missing value.
         _ if is_integer(to) => trimmed.strip_suffix(".0").unwrap_or(text).into(),
         _ => text.into(),
     })

@@ -35,7 +35,7 @@ pub(crate) fn cannot_open(name: impl Display, cause: std::io::Error) -> Error {
     }
 }
 
-/// Puts a wider place, such as the file, before the place that an error already names.
+/// Prepends a wider context, such as the file, to the context that an error already has.
 pub fn within(error: Error, place: impl Display) -> Error {
     let whole = error.whereabouts().map_or_else(|| place.to_string(), |inner| format!("{place}, {inner}"));
     error.with_whereabouts(whole)

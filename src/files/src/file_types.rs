@@ -1,4 +1,4 @@
-//! The SQL types that the columns of a file stand for, and the marks that say more than an Arrow type can.
+//! Maps the columns of a file to SQL types, using field metadata where the Arrow type is not specific enough.
 
 use arrow::datatypes::{DataType, Field, FieldRef};
 use quiver_base::SqlType;

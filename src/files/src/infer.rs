@@ -16,7 +16,7 @@ const EMBEDDING_DIMENSIONS_MIN: usize = 64;
 /// Larger numbers are measurements, times or ids, and no embedding.
 const EMBEDDING_VALUE_MAX: f64 = 1_000.0;
 
-/// What is known about one column.
+/// The evidence collected so far about one column's type.
 #[derive(Clone, Debug, Default)]
 pub struct Guess {
     /// The type that holds every value so far.

@@ -40,8 +40,8 @@ enum Origin {
     Requested(Arc<Prefetcher>),
 }
 
-/// Returns the files in order, and meanwhile sends the first requests for the next ones, so that small files in a bucket do not each wait for
-/// their own round trips. Each file has to be read before the next one is taken. Does not block.
+/// Returns the files in order, and meanwhile sends the first requests for the next ones, so that small files in a bucket do not
+/// each wait for their own round trips. Each file has to be read before the next one is taken. Does not block.
 pub fn prefetched(files: Vec<Input>, memory: Arc<MemoryBudget>) -> impl Iterator<Item = Input> + Send {
     let (mut files, mut ahead, mut last) = (files.into_iter(), VecDeque::new(), None::<Input>);
     std::iter::from_fn(move || {
@@ -115,7 +115,7 @@ impl Input {
         within(error, format_args!("file \"{}\"", self.name))
     }
 
-    /// A function that returns the decompressed content piece by piece. Both block.
+    /// Returns a function that yields the decompressed content piece by piece. This method and that function both block.
     pub fn pieces(
         &self,
         memory: &Arc<MemoryBudget>,
@@ -184,7 +184,7 @@ impl OpenFile {
         }
     }
 
-    /// About which share of the file has been read, from 0 to 1.
+    /// The approximate fraction of the file that has been read, from 0 to 1.
     pub(crate) fn share_read(&self) -> f64 {
         self.streamed.load(Ordering::Relaxed) as f64 / self.bytes.max(1) as f64
     }
@@ -239,7 +239,8 @@ impl Read for Cursor {
     }
 }
 
-/// The next bytes of a stream, which are fewer only at its end. A length from a damaged header takes no more memory than the data does.
+/// The next bytes of a stream, which are fewer only at its end. A length from a damaged header takes no more memory than the data
+/// does.
 pub(crate) fn read_up_to(stream: &mut impl Read, length: usize) -> Result<Vec<u8>> {
     check_interrupts()?;
     let mut bytes = Vec::with_capacity(length.min(8 << 20));

@@ -1,4 +1,4 @@
-//! Takes JSON apart one level at a time. The parts stay text, so that a number keeps all its digits.
+//! Splits JSON one level at a time. The parts stay text, so that a number keeps all its digits.
 
 use crate::errors::malformed;
 use quiver_base::{Error, Result, SqlType};

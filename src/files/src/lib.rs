@@ -1,5 +1,5 @@
-//! Users' files: where they are, how their formats are read and written, and how their values become those of SQL types. Both the
-//! server and the commands `quiver load` and `quiver export` use this crate. It knows no statements and no sessions.
+//! Locates users' files, reads and writes their formats, and converts their values to SQL types. Both the server and the
+//! commands `quiver load` and `quiver export` use this crate. It does not depend on statements or sessions.
 
 mod arrays;
 mod background;

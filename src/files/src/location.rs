@@ -71,7 +71,8 @@ impl Location {
         }
     }
 
-    /// The files that it matches, or the data files below it if it is a directory, sorted by name; 58P01 if there is none. Blocks.
+    /// The files that it matches, or the data files below it if it is a directory, sorted by name; 58P01 if there is none.
+    /// Blocks.
     pub fn find(&self) -> Result<Vec<Input>> {
         let mut found = match self {
             Location::Local(path) if path.to_string_lossy().contains('*') => self.matching_paths(path)?,
@@ -149,7 +150,8 @@ impl Location {
             objects.iter().flat_map(|it| it.key.match_indices('/').map(|(at, _)| &it.key[..at])).collect();
         let mut found = Vec::new();
         for object in &objects {
-            // Consoles and file system drivers mark a directory with an empty object, whose key may end in a slash that listings drop.
+            // Consoles and file system drivers mark a directory with an empty object, whose key may end in a slash that listings
+            // drop.
             let is_marker = object.bytes == 0
                 && (directories.contains(object.key.as_str())
                     || bucket

@@ -1,4 +1,5 @@
-//! Decodes the forms in which Milvus writes vectors: 16-bit floats and bits as lists of bytes, and sparse vectors as JSON objects.
+//! Decodes the forms in which Milvus writes vectors: 16-bit floats and bits as lists of bytes, and sparse vectors as JSON
+//! objects.
 
 use crate::arrays::compact_list;
 use crate::errors::malformed;
@@ -57,7 +58,8 @@ pub(crate) fn bit_string(text: &str) -> Option<String> {
     json::items(text).ok()?.into_iter().map(bits).collect()
 }
 
-/// The text of a `sparsevec` that is written as `{"7": 0.5}` or `{"indices": [7], "values": [0.5]}`. These count from 0, and pgvector from 1.
+/// The text of a `sparsevec` that is written as `{"7": 0.5}` or `{"indices": [7], "values": [0.5]}`. These count from 0, and
+/// pgvector from 1.
 pub(crate) fn sparse_vector(text: &str, dimensions: u32) -> Option<String> {
     let members = json::members(text).ok()?;
     let list = |name: &str| json::items(members.iter().find(|(key, _)| key == name)?.1).ok();

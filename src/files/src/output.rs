@@ -19,7 +19,7 @@ pub struct Scratch(Option<Arc<Cluster>>);
 quiver_base::opaque_debug!(Scratch);
 
 impl Scratch {
-    /// A server's scratch space, which leaves the reserve of its disk alone.
+    /// A server's scratch space, which never uses the disk's reserved space.
     pub fn of_server(cluster: &Arc<Cluster>) -> Scratch {
         Scratch(Some(cluster.clone()))
     }

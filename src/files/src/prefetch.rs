@@ -1,7 +1,7 @@
 //! Reads an object in a bucket with several requests at once, ahead of its reader.
 //!
-//! The reader announces the ranges that it will read. They are cut into pieces, which are requested in the order in which the reader is
-//! expected to need them. Any other range is fetched on demand.
+//! The reader announces the ranges that it will read. They are cut into pieces, which are requested in the order in which the
+//! reader is expected to need them. Any other range is fetched on demand.
 
 use crate::errors::truncated;
 use bytes::Bytes;

@@ -34,7 +34,7 @@ const BATCH_ROWS: usize = 8_192;
 /// The most columns of a file, nested ones included.
 const COLUMNS_MAX: usize = 10_000;
 
-/// What a user can say about a file. Whatever is left out is found from its content.
+/// The user's options for reading a file. Omitted options are detected from the content.
 #[derive(Clone, Debug, Default)]
 pub struct ReadOptions {
     /// The format.
@@ -99,7 +99,7 @@ trait Batches: Send {
     fn skipped_rows(&self) -> u64 {
         0
     }
-    /// Sentences about the parts of the file that were passed over.
+    /// Messages about the parts of the file that were skipped.
     fn remarks(&self) -> Vec<String> {
         Vec::new()
     }
@@ -239,7 +239,7 @@ impl Reader {
         (self.file.share_read() * self.input.bytes() as f64) as u64
     }
 
-    /// Sentences about the parts of the file that were passed over so far, such as titles.
+    /// Messages about the parts of the file that have been skipped so far, such as titles.
     pub fn remarks(&self) -> Vec<String> {
         self.batches.remarks()
     }
@@ -264,7 +264,7 @@ fn format_of(input: &Input, file: &Arc<OpenFile>, given: Option<Format>) -> Resu
             Format::Csv
         }),
     };
-    // Only JSON Lines has no header, so that a table without rows is an empty file.
+    // Only JSON Lines may be empty: it has no header, so a table without rows gives an empty file.
     if head.is_empty() && format != Format::JsonLines {
         return Err(malformed("the file is empty"));
     }

@@ -1,4 +1,4 @@
-//! The only way from a statement to a file. The role needs a privilege, and the operator must have allowed the location.
+//! Controls all file access by statements. The role needs a privilege, and the operator must have allowed the location.
 
 use crate::{Input, Location, Output, Scratch};
 use quiver_base::{Error, Result, SqlState};

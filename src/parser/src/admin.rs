@@ -22,7 +22,7 @@ pub enum AdminCommand {
     DropRoles { roles: Vec<RoleSpec>, if_exists: bool },
     /// GRANT role TO role.
     GrantRoles { roles: Vec<String>, to: Vec<RoleSpec>, options: GrantOptions, granted_by: Option<RoleSpec> },
-    /// REVOKE role FROM role; with options only these.
+    /// REVOKE role FROM role. If options are given, only those options are revoked.
     RevokeRoles {
         roles: Vec<String>,
         from: Vec<RoleSpec>,
@@ -57,7 +57,7 @@ pub enum RoleSpec {
     Session,
 }
 
-/// What CREATE ROLE and ALTER ROLE say; `None`: nothing.
+/// The options of CREATE ROLE and ALTER ROLE. `None` means that an option was not given.
 #[derive(Clone, Debug, Default)]
 pub struct RoleOptions {
     /// `[NO]SUPERUSER`.
@@ -80,15 +80,15 @@ pub struct RoleOptions {
     pub password: Option<Option<Secret<String>>>,
     /// VALID UNTIL.
     pub valid_until: Option<String>,
-    /// IN ROLE: what it becomes a member of.
+    /// IN ROLE: the roles of which this role becomes a member.
     pub in_roles: Vec<RoleSpec>,
-    /// ROLE: what becomes a member of it.
+    /// ROLE: the roles that become members of this role.
     pub members: Vec<RoleSpec>,
-    /// ADMIN: the same, and may grant it.
+    /// ADMIN: the roles that become members and may grant this role to others.
     pub admins: Vec<RoleSpec>,
 }
 
-/// What GRANT role says; `None`: nothing.
+/// The options of GRANT role. `None` means that an option was not given.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GrantOptions {
     /// ADMIN.
@@ -99,7 +99,7 @@ pub struct GrantOptions {
     pub set: Option<bool>,
 }
 
-/// What CREATE DATABASE and ALTER DATABASE say; `None`: nothing.
+/// The options of CREATE DATABASE and ALTER DATABASE. `None` means that an option was not given.
 #[derive(Clone, Debug, Default)]
 pub struct DatabaseOptions {
     /// TEMPLATE.

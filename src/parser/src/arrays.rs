@@ -3,7 +3,7 @@
 use super::at_word;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// The words that names of types end with. Before a constructor, `ARRAY[1, 2]`, there is never one.
+/// The words that can end a type name. None of them ever precedes a constructor such as `ARRAY[1, 2]`.
 const TYPE_ENDS: [&str; 38] = [
     "text",
     "int",
@@ -45,7 +45,7 @@ const TYPE_ENDS: [&str; 38] = [
     "name",
 ];
 
-/// The tokens with `[]` after such types.
+/// Rewrites such types into the `[]` syntax.
 pub(super) fn in_brackets(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_solid = |token: &&TokenWithSpan| !matches!(token.token, Token::Whitespace(_));
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
@@ -58,7 +58,7 @@ pub(super) fn in_brackets(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         let ends_type = before.is_some_and(|before| {
             before.token == Token::RParen || TYPE_ENDS.iter().any(|word| at_word(before, word))
         });
-        // Without brackets of its own the word is no constructor, and follows a type of any name unless it is an alias.
+        // ARRAY without brackets is not a constructor, so it belongs to the preceding type name, unless it is an alias.
         let is_name =
             |before: &TokenWithSpan| matches!(before.token, Token::Word(_)) && !at_word(before, "as");
         let follows_name = before.is_some_and(is_name);

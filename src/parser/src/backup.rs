@@ -7,9 +7,9 @@ use quiver_base::{redact_store_urls, redact_urls};
 /// A statement about backups.
 #[derive(Clone, Debug)]
 pub enum BackupCommand {
-    /// `BACKUP [TO 'place']`: without one to where the log is archived.
+    /// `BACKUP [TO 'place']`. The default destination is that of the log archive.
     Take(Option<String>),
-    /// `SHOW BACKUPS [IN 'place']`: without one of all places that are known.
+    /// `SHOW BACKUPS [IN 'place']`. By default, it lists the backups in all known destinations.
     Show(Option<String>),
     /// `RESTORE TABLE …`.
     Table(Box<RestoreTable>),
@@ -18,15 +18,15 @@ pub enum BackupCommand {
 /// `RESTORE TABLE table FROM 'place' [BACKUP 'id'] [TO 'time'] AS name [WITH (…)]`.
 #[derive(Clone, Debug)]
 pub struct RestoreTable {
-    /// The table as it was called.
+    /// The table's name in the backup.
     pub table: ObjectName,
-    /// Where the backup is.
+    /// The backup destination to read from.
     pub place: String,
-    /// Which one it is; else the newest that fits.
+    /// The backup to use. The default is the newest suitable one.
     pub backup: Option<String>,
-    /// The moment that is wanted; else that of the backup.
+    /// The point in time to restore to. The default is the time of the backup.
     pub until: Option<String>,
-    /// What it is called from now on.
+    /// The name of the restored table.
     pub name: ObjectName,
     /// `WITH (…)`.
     pub parameters: Vec<crate::Parameter>,

@@ -5,9 +5,9 @@ use datafusion::sql::sqlparser::ast;
 /// COPY.
 #[derive(Clone, Debug)]
 pub struct CopyStatement {
-    /// What is read or filled.
+    /// The table or query that is copied.
     pub source: CopySource,
-    /// TO, else FROM.
+    /// True for COPY TO, and false for COPY FROM.
     pub to: bool,
     /// Where data goes to or comes from.
     pub target: CopyTarget,
@@ -17,7 +17,7 @@ pub struct CopyStatement {
     pub selection: Option<Box<ast::Expr>>,
 }
 
-/// What is read or filled.
+/// The table or query of a COPY.
 #[derive(Clone, Debug)]
 pub enum CopySource {
     /// A table, and columns of it.
@@ -40,7 +40,7 @@ pub enum CopyTarget {
 /// A COPY option: its name in lower case and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyOption {
-    /// Lower case.
+    /// The option's name in lower case.
     pub name: String,
     /// A word, number or string; columns for FORCE_…; nothing for a bare name.
     pub values: Option<Vec<String>>,
@@ -53,7 +53,7 @@ pub struct CopyOption {
 pub enum MaintenanceCommand {
     /// VACUUM, with its tables (none: all).
     Vacuum {
-        /// Into one segment a shard.
+        /// FULL, which merges each shard into one segment.
         full: bool,
         /// Whether it also counts as an ANALYZE.
         analyze: bool,
@@ -70,7 +70,7 @@ pub enum MaintenanceCommand {
         kind: String,
         /// What to rebuild.
         name: Option<ast::ObjectName>,
-        /// CONCURRENTLY, which only says that it may not run in a block: nothing is locked in any case.
+        /// CONCURRENTLY. Its only effect is to forbid a transaction block, because nothing is locked either way.
         concurrently: bool,
     },
 }

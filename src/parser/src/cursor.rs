@@ -46,10 +46,10 @@ pub(crate) struct Cursor<'a> {
     pub(crate) at: usize,
     /// Whether the statement is CREATE SCHEMA, whose elements follow each other without a separator.
     pub(crate) in_schema: bool,
-    /// Whether the statement is being parsed a second time, with the forms that only released versions accept: a string constant as a
-    /// name, and any expression of sqlparser after DEFAULT.
+    /// Whether the statement is being parsed a second time, with the forms that only released versions accept: a string constant
+    /// as a name, and any expression of sqlparser after DEFAULT.
     pub(crate) lenient: bool,
-    /// What the check of a query's syntax has found.
+    /// The results of checking a query's syntax.
     pub(crate) findings: Findings,
     /// The clauses of embedded queries that their trees lack.
     pub(crate) extensions: Extensions,

@@ -1,4 +1,5 @@
-//! The syntax trees of statements that change a database's catalog. Names, expressions, type names and queries in them are sqlparser's nodes.
+//! The syntax trees of statements that change a database's catalog. Names, expressions, type names and queries in them are
+//! sqlparser's nodes.
 
 mod access;
 mod alter;
@@ -93,7 +94,7 @@ pub enum Ddl {
         concurrently: bool,
         with_data: bool,
     },
-    /// COMMENT ON. No text removes the comment.
+    /// COMMENT ON. A text of `None` removes the comment.
     Comment(CommentTarget, Option<String>),
     /// GRANT and REVOKE on objects.
     Grant(Grant),

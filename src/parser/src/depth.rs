@@ -1,5 +1,5 @@
-//! How deep a statement's tree will be, told from its tokens before anything is built: chains of operators make trees as deep as
-//! they are long, and whatever walks, copies or drops such a tree needs stack for it.
+//! Estimates the depth of a statement's syntax tree from its tokens, before the tree is built. A chain of operators produces a
+//! tree as deep as the chain is long, and walking, copying or dropping the tree needs stack space in proportion.
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -11,18 +11,18 @@ pub(crate) const RECURSION_LIMIT: usize = 200;
 const MAX_DEPTH: usize = 1_500;
 /// The longest chain of operators and casts.
 const MAX_COMPUTED: usize = 1_100;
-/// The longest chain of arithmetic: planning one takes a time of about the cube of its length.
+/// The longest chain of arithmetic operators. Planning time grows with about the cube of the length.
 const MAX_ARITHMETIC: usize = 256;
-/// How deep subqueries may stand in the expressions of others: planning doubles its time for each.
+/// The maximum nesting of subqueries in expressions. Each level doubles the planning time.
 const MAX_SUBQUERIES: usize = 16;
 /// The most tables and queries that one FROM or one chain of UNION may put together.
 const MAX_RELATIONS: usize = 1_100;
 
-/// The operands of OR that [`group_alternatives`] puts between two parentheses. This allows a pair of parameters in each operand until the
-/// protocol has no more.
+/// The operands of OR that [`group_alternatives`] puts between two parentheses. This allows a pair of parameters in each operand
+/// until the protocol has no more.
 const GROUP_OPERANDS: usize = 24;
 
-/// 54001.
+/// The error (54001) for a statement that is too complex.
 pub(super) fn too_deep() -> Error {
     Error::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
         .with_hint("The statement nests expressions or queries too deeply; write it in smaller parts.")
@@ -58,8 +58,9 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
     level.depth().map(drop)
 }
 
-/// Makes long chains of OR shallower by putting runs of their operands in parentheses. ORMs write such a chain to load rows by composite
-/// keys. No operator binds more weakly than OR, so what stands between two of them in one expression is an expression too.
+/// Makes long chains of OR shallower by putting runs of their operands in parentheses. ORMs write such a chain to load rows by
+/// composite keys. No operator binds more weakly than OR, so what stands between two of them in one expression is an expression
+/// too.
 pub(super) fn group_alternatives(tokens: &mut Vec<TokenWithSpan>) -> &[TokenWithSpan] {
     use Keyword::{CASE, END};
     // For each open parenthesis or CASE, the positions of the ORs since the last group or the start of the expression.
@@ -116,30 +117,30 @@ fn begins_clause(word: Keyword) -> bool {
     .contains(&word)
 }
 
-/// What stands between two parentheses.
+/// The counters for the tokens within one pair of parentheses or brackets, or for the whole statement.
 #[derive(Default)]
 struct Level {
-    /// ANDs and ORs of the expression that is being read.
+    /// The number of ANDs and ORs in the current expression.
     logical: usize,
-    /// Operators since the last of these.
+    /// The number of operators since the last AND or OR.
     computed: usize,
-    /// The most of them, of this expression.
+    /// The maximum of `computed` within the current expression.
     most_computed: usize,
-    /// The deepest expression before.
+    /// The depth of the deepest finished expression.
     deepest: usize,
-    /// The deepest of what is in parentheses.
+    /// The depth of the deepest nested level.
     inner: usize,
-    /// Joins, tables and queries that are put together.
+    /// The number of joins, further FROM items and set operations.
     relations: usize,
-    /// Commas stand between tables.
+    /// Whether the position is in a FROM clause, where commas separate tables.
     in_from: bool,
-    /// It stands between tables itself.
+    /// Whether this level is itself in a FROM clause.
     in_table: bool,
-    /// It is a query.
+    /// Whether this level contains a SELECT.
     is_query: bool,
-    /// The most queries within each other's expressions.
+    /// The deepest nesting of subqueries in expressions.
     subqueries: usize,
-    /// Arithmetic since the last AND or OR.
+    /// The number of arithmetic operators since the last AND or OR.
     arithmetic: usize,
     too_long: bool,
 }
@@ -157,7 +158,7 @@ impl Level {
         (self.logical, self.most_computed) = (0, 0);
     }
 
-    /// The level around this one, with what this one adds to it.
+    /// Ends this level, and returns the enclosing one with this level's depth added.
     fn close(mut self, mut outer: Level) -> Result<Level> {
         outer.inner = outer.inner.max(self.depth()? + 1);
         let subqueries = self.subqueries + usize::from(self.is_query && !self.in_table);
@@ -224,7 +225,7 @@ fn is_arithmetic(token: &Token) -> bool {
     matches!(token, Token::Plus | Token::Minus | Token::Mul | Token::Div | Token::Mod | Token::Caret)
 }
 
-/// Whether a token makes a tree of what stands before it.
+/// Whether a token is an operator, which adds a level to the tree.
 fn is_operator(token: &Token) -> bool {
     !matches!(
         token,

@@ -1,5 +1,5 @@
-//! sqlparser's PostgreSQL, except that parsing takes a time in proportion to the text: an argument of a call is read once, and
-//! what sqlparser tries in several ways is given up when it has tried too long.
+//! sqlparser's PostgreSQL dialect, changed so that parsing time is linear in the length of the text: each argument of a call is
+//! parsed once, and backtracking stops when its budget is used up.
 
 use crate::names::folded;
 use crate::tree::idents;
@@ -83,19 +83,19 @@ pub(crate) enum Reading {
 /// The dialect for one statement.
 #[derive(Debug)]
 pub(super) struct Bounded {
-    /// How often an operand may still be begun.
+    /// The remaining number of attempts to parse an operand.
     budget: AtomicUsize,
     reading: Reading,
 }
 
 impl Bounded {
-    /// For so many tokens.
+    /// Creates the dialect with a budget for a statement of `tokens` tokens.
     pub(super) fn new(tokens: usize, reading: Reading) -> Bounded {
         Bounded { budget: AtomicUsize::new(tokens.saturating_mul(32).saturating_add(10_000)), reading }
     }
 }
 
-/// Answers that are PostgreSQL's.
+/// Delegates methods to sqlparser's PostgreSQL dialect.
 macro_rules! as_postgresql {
     ($($name:ident),* $(,)?) => {
         $(fn $name(&self) -> bool {
@@ -188,7 +188,7 @@ impl Dialect for Bounded {
         Some(between.map(|between| if either_way { in_either_order(between) } else { between }))
     }
 
-    // As PostgreSQL's would have it, every argument would be read twice, and one of a call within a call four times.
+    // With the PostgreSQL dialect's answer, every argument would be parsed twice, and that of a nested call four times.
     fn supports_named_fn_args_with_expr_name(&self) -> bool {
         false
     }
@@ -284,8 +284,8 @@ fn has_escape(expr: &Expr) -> bool {
     matches!(expr, Like { escape_char, .. } | ILike { escape_char, .. } | SimilarTo { escape_char, .. } if escape_char.is_some())
 }
 
-/// sqlparser reads only a single value after ESCAPE, and would apply an operator that follows it to the whole match. A cast to text,
-/// which drivers add to their parameters, changes nothing and is skipped. Any other operator is an error.
+/// sqlparser reads only a single value after ESCAPE, and would apply an operator that follows it to the whole match. A cast to
+/// text, which drivers add to their parameters, changes nothing and is skipped. Any other operator is an error.
 fn rest_of_escape(parser: &mut Parser<'_>) -> Result<(), ParserError> {
     use DataType::{Char, CharVarying, Character, CharacterVarying, Custom, Text, Varchar};
     let is_text = |name: &Ident| ["text", "varchar", "bpchar"].contains(&folded(name).as_str());
@@ -297,7 +297,7 @@ fn rest_of_escape(parser: &mut Parser<'_>) -> Result<(), ParserError> {
     }
 }
 
-/// BETWEEN SYMMETRIC: inside, whichever of the bounds is the lower.
+/// Rewrites BETWEEN SYMMETRIC, which accepts its bounds in either order.
 fn in_either_order(between: Expr) -> Expr {
     let Expr::Between { expr, negated, low, high } = between else { return between };
     let nested = |expr: Expr| Box::new(Expr::Nested(Box::new(expr)));

@@ -1,4 +1,5 @@
-//! Comments of the form `/*quiver! … */`, whose text only Quiver reads. A dump holds Quiver's own options in them, so that PostgreSQL loads it.
+//! Comments of the form `/*quiver! … */`, whose text only Quiver reads. A dump holds Quiver's own options in them, so that
+//! PostgreSQL loads it.
 
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 

@@ -1,4 +1,4 @@
-//! Syntax errors in PostgreSQL's words, with the position it would give.
+//! Syntax errors with PostgreSQL's messages and positions.
 
 use super::text::Text;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};

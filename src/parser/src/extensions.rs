@@ -1,5 +1,5 @@
-//! Clauses of PostgreSQL that sqlparser's tree has no node for. They are taken out of a statement's tokens before sqlparser reads them, and
-//! kept beside the tree, each with the place in the text of the node that it belongs to.
+//! Clauses of PostgreSQL that sqlparser's tree has no node for. They are taken out of a statement's tokens before sqlparser reads
+//! them, and kept beside the tree, each with the place in the text of the node that it belongs to.
 
 use super::text::{Source, Text};
 use super::{at_word, conflict_target, solid};
@@ -35,9 +35,9 @@ pub struct IndexTarget {
 /// The clauses of one statement that its tree lacks.
 #[derive(Debug, Default)]
 pub struct Extensions {
-    /// By the place of the word INSERT.
+    /// The OVERRIDING clauses, keyed by the position of the word INSERT.
     overriding: Vec<(Location, Overriding)>,
-    /// By the place of the word INSERT.
+    /// The ON CONFLICT targets, keyed by the position of the word INSERT.
     index_targets: Vec<(Location, IndexTarget)>,
     /// Whether the name `ctid` or `xmin` occurs, for which scans have to say where each row is.
     pub names_row_place: bool,
@@ -48,7 +48,7 @@ pub struct Extensions {
 }
 
 impl Extensions {
-    /// Whether the tree alone says all about the statement.
+    /// Whether the statement has no such clauses.
     pub fn is_empty(&self) -> bool {
         self.overriding.is_empty() && self.index_targets.is_empty()
     }

@@ -1,16 +1,16 @@
-//! What the check of a query's syntax records for sqlparser's second try: names, other spellings, and forms that sqlparser lacks.
+//! Records the results of the syntax check for sqlparser's second attempt: names, respellings, and forms that sqlparser lacks.
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::ops::Range;
 
-/// What the check has found beside the syntax being valid. Positions are those of sqlparser's tokens.
+/// The results of a successful syntax check. Positions are those of sqlparser's tokens.
 #[derive(Default)]
 pub(crate) struct Findings {
     pub(crate) depth: usize,
     /// The number of WITH queries with SEARCH or CYCLE.
     pub(crate) traversals: usize,
-    /// Whether the text is a statement of its own, and so no definition that a dump has to print.
+    /// Whether the text is a standalone statement, as opposed to a stored definition that a dump must print.
     pub(crate) is_statement: bool,
     /// Words that are names where they stand, although sqlparser may take them for keywords.
     pub(crate) names: Vec<usize>,

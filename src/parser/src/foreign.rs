@@ -1,4 +1,4 @@
-//! Clauses of other databases that sqlparser reads into a statement that writes. To ignore one would change other rows than were meant.
+//! Rejects clauses of other SQL dialects that sqlparser accepts in a write. Ignoring such a clause would change the wrong rows.
 
 use datafusion::sql::sqlparser::ast::{MergeAction, MergeClause, Statement, visit_statements};
 use quiver_base::{Error, Result, SqlState};

@@ -1,5 +1,5 @@
-//! Turns a query string into statements. The string is tokenized once and split at semicolons. sqlparser parses the statements that are
-//! planned, and the module `utility` parses all others. The parser knows no catalog.
+//! Turns a query string into statements. The string is tokenized once and split at semicolons. sqlparser parses the statements
+//! that are planned, and the module `utility` parses all others. The parser does not consult the catalog.
 
 pub mod admin;
 mod arrays;
@@ -121,8 +121,8 @@ fn parse_all(sql: &str) -> Result<Vec<Parsed>> {
     Ok(statements)
 }
 
-/// A tree as text that reads back as the same tree, for the catalog to keep. sqlparser takes two quotes in a row within a string for one
-/// that is written already.
+/// Prints a tree as text that parses back to the same tree, for storage in the catalog. Quotes in strings are doubled here,
+/// because sqlparser's printer assumes that two consecutive quotes are already escaped.
 pub fn text_of<T: Clone + ast::VisitMut + std::fmt::Display>(tree: &T) -> String {
     struct Printable;
     impl ast::VisitorMut for Printable {
@@ -205,7 +205,7 @@ fn parse_query(sql: &str) -> Result<ast::Query> {
     )?)
 }
 
-/// What sqlparser does not know, in words that it does.
+/// Rewrites syntax that sqlparser lacks into equivalent syntax that it supports.
 fn known_forms(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut follows_period = false;
     for token in &mut tokens {
@@ -281,13 +281,13 @@ fn at_word(token: &TokenWithSpan, expected: &str) -> bool {
         if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(expected))
 }
 
-/// The positions of the tokens that are not white space, from one on.
+/// The positions of the tokens that are not white space, starting at `from`.
 fn solid(tokens: &[TokenWithSpan], from: usize) -> impl Iterator<Item = usize> + '_ {
     (from..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)))
 }
 
-/// The operators of searches as single tokens that bind like other operators: sqlparser reads `<+>` as three, reads `@@@` and `@#` as two,
-/// and gives `<=>` the precedence of a comparison.
+/// The operators of searches as single tokens that bind like other operators: sqlparser reads `<+>` as three, reads `@@@` and
+/// `@#` as two, and gives `<=>` the precedence of a comparison.
 fn join_operators(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut joined: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     for mut token in split_signs(tokens) {
@@ -323,7 +323,8 @@ fn join_operators(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     joined
 }
 
-/// `id>-1`: as in PostgreSQL an operator does not end in a sign, unless it has one of some characters that no plain one has.
+/// Splits operators as in `id>-1`. As in PostgreSQL, an operator ends in a sign only if it has a character that no standard
+/// SQL operator has.
 fn split_signs(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut split = Vec::with_capacity(tokens.len());
     for token in tokens {

@@ -1,5 +1,5 @@
-//! Literals that sqlparser reads as something else: strings in all their forms, which may stand wherever one may, strings over
-//! several lines, integers in other bases, and what must not stand directly behind a literal.
+//! Corrects the literals that sqlparser reads differently from PostgreSQL: all forms of strings, which are interchangeable,
+//! strings continued over several lines, and integers in other bases. Also rejects invalid text directly after a literal.
 
 use super::errors;
 use super::text::Text;
@@ -67,7 +67,7 @@ pub(super) fn read(text: &Text<'_>, tokens: Vec<TokenWithSpan>) -> Result<Vec<To
                 }
             }
             (_, Token::HexStringLiteral(digits)) => {
-                // X'1F' is one longer than 0x1F.
+                // sqlparser returns the same token for X'1F' and 0x1F, so the source text decides.
                 let (start, end) = (text.byte(token.span.start), text.byte(token.span.end));
                 if text.sql[start..end].starts_with("0x") {
                     token.token = Token::Number(from_digits(digits, 16)?, false);
@@ -113,7 +113,7 @@ enum Form {
     Escaped,
     /// `U&'…'`.
     Unicode,
-    /// It ends where it ends.
+    /// A form that cannot be continued on the next line.
     Whole,
 }
 

@@ -137,7 +137,8 @@ fn tables_after(tokens: &[TokenWithSpan], start: usize) -> (Vec<Vec<usize>>, usi
     (tables, end)
 }
 
-/// FOR UPDATE and FOR SHARE may stand before LIMIT, OFFSET and FETCH, where sqlparser does not read them. Moves them behind these.
+/// FOR UPDATE and FOR SHARE may stand before LIMIT, OFFSET and FETCH, where sqlparser does not read them. Moves them behind
+/// these.
 pub(super) fn move_behind_limits(tokens: &mut [TokenWithSpan]) {
     let is_any = |token: &TokenWithSpan, words: &[&str]| words.iter().any(|word| at_word(token, word));
     let mut moved = 0;

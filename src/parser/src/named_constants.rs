@@ -1,5 +1,5 @@
-//! Finds the string constants in a syntax tree that name relations, types, routines or text search objects. The catalog keeps expressions as text,
-//! so these names have to be qualified when they are stored, and rewritten when their objects are renamed.
+//! Finds the string constants in a syntax tree that name relations, types, routines or text search objects. The catalog keeps
+//! expressions as text, so these names have to be qualified when they are stored, and rewritten when their objects are renamed.
 
 use crate::folded;
 use datafusion::sql::sqlparser::ast::{
@@ -12,8 +12,8 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::{SqlType, TextSearchKind, split_name};
 use std::ops::ControlFlow;
 
-/// Calls `visit` with each name, which it may change, and gives a name without a cast its cast. Returns whether the tree also computes a
-/// configuration or a dictionary in some other way.
+/// Calls `visit` with each name, which it may change, and gives a name without a cast its cast. Returns whether the tree also
+/// computes a configuration or a dictionary in some other way.
 pub fn visit_text_search_names<T: VisitMut>(
     tree: &mut T,
     mut visit: impl FnMut(TextSearchKind, &mut String),
@@ -64,7 +64,8 @@ pub fn visit_relation_constants<T: VisitMut>(tree: &mut T, mut visit: impl FnMut
 pub enum NamedConstant<'a> {
     /// A type.
     Type(&'a mut DataType),
-    /// A routine, with the types of its arguments if the constant lists them. Each of these types is also visited by itself, afterwards.
+    /// A routine, with the types of its arguments if the constant lists them. Each of these types is also visited by itself,
+    /// afterwards.
     Routine(&'a mut ObjectName, Option<&'a [DataType]>),
 }
 

@@ -9,7 +9,7 @@ use quiver_base::{Error, Result};
 /// The most bytes of a name.
 pub const NAME_BYTES_MAX: usize = 63;
 
-/// As much of a name as counts.
+/// Truncates a name to the maximum length of an identifier.
 pub fn cut(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }

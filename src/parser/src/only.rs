@@ -1,5 +1,5 @@
-//! `ONLY` before a table's name leaves out the table's partitions, and `*` after the name states the default. sqlparser reads neither, so
-//! both are taken out of the tokens, and ONLY is then marked in the tree.
+//! `ONLY` before a table's name leaves out the table's partitions, and `*` after the name states the default. sqlparser reads
+//! neither, so both are taken out of the tokens, and ONLY is then marked in the tree.
 
 use super::at_word;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectNamePart, TableFactor, VisitMut, VisitorMut};
@@ -47,16 +47,16 @@ pub(super) fn spell_out(factor: &mut TableFactor) {
     }
 }
 
-/// What is between two parentheses, or the whole statement.
+/// The state within one pair of parentheses, or of the whole statement.
 #[derive(Clone, Copy, Default)]
 struct Level {
-    /// It is a statement: FROM is followed by tables there, not by what a function is called with.
+    /// Whether this level is a statement, in which FROM introduces tables and not a function's argument.
     is_statement: bool,
     /// A comma is followed by another table.
     in_list: bool,
 }
 
-/// Takes both out. Returns the locations of the names that followed ONLY, in their order.
+/// Removes ONLY and `*` from the tokens. Returns the locations of the names that followed ONLY, in order.
 pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) -> Vec<Location> {
     let may_be = |two: &[TokenWithSpan]| match two {
         [_, star] if star.token == Token::Mul => !matches!(two[0].token, Token::Number(..)),
@@ -96,7 +96,7 @@ pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) -> Vec<Location> {
             while is(at + 1, &Token::Period) && is_name(at + 2) {
                 at += 2;
             }
-            // Both at once are a mistake.
+            // ONLY together with `*` is a syntax error, so that star stays.
             if is(at + 1, &Token::Mul) && !is_only {
                 taken.push(at + 1);
                 at += 1;

@@ -1,5 +1,5 @@
-//! Operators that sqlparser does not read as PostgreSQL does: those named by `OPERATOR(schema.symbol)`, before ANY and ALL too, and
-//! any operator but a comparison before these.
+//! Operators that sqlparser does not read as PostgreSQL does: those named by `OPERATOR(schema.symbol)`, before ANY and ALL too,
+//! and any operator but a comparison before these.
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, FunctionArg, Ident, TypedString, UnaryOperator,
@@ -50,7 +50,7 @@ fn named(parser: &mut Parser<'_>) -> Parse<Vec<String>> {
     }
 }
 
-/// What a symbol before ANY and ALL is.
+/// The operator for a symbol before ANY or ALL.
 fn compared(symbol: &str) -> BinaryOperator {
     match symbol {
         "=" => BinaryOperator::Eq,
@@ -105,7 +105,7 @@ pub(super) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
         let collation = parser.parse_object_name(false);
         return Some(collation.map(|collation| Expr::Collate { expr: Box::new(left.clone()), collation }));
     }
-    // sqlparser has comparisons there only.
+    // sqlparser accepts only comparison operators before ANY and ALL.
     let token = &parser.peek_nth_token_ref(0).token;
     let others = matches!(
         token,
@@ -135,7 +135,8 @@ fn in_before_two_parentheses(parser: &Parser<'_>) -> Option<bool> {
         .then_some(negated)
 }
 
-/// Parses `[NOT] IN (…)`. sqlparser takes the first item of `IN ((SELECT 1), 2)` for the whole subquery and then fails at the comma.
+/// Parses `[NOT] IN (…)`. sqlparser takes the first item of `IN ((SELECT 1), 2)` for the whole subquery and then fails at the
+/// comma.
 fn in_list_or_query(parser: &mut Parser<'_>, left: &Expr, negated: bool) -> Parse<Expr> {
     (0..2 + usize::from(negated)).for_each(|_| parser.advance_token());
     let expr = Box::new(left.clone());
@@ -213,7 +214,7 @@ fn called(name: Vec<Ident>, operand: Expr) -> Expr {
 
 /// `OPERATOR(pg_catalog.-) x`.
 pub(super) fn prefix(parser: &mut Parser<'_>, dialect: &dyn Dialect) -> Option<Parse<Expr>> {
-    // A column of that name, unless a text follows, or how exact one is.
+    // INTERVAL is a column name if no operand, such as a string or a precision, follows it.
     if let Token::Word(word) = &parser.peek_token_ref().token
         && word.keyword == Keyword::INTERVAL
         && word.quote_style.is_none()

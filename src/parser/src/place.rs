@@ -1,5 +1,5 @@
-//! Where in a statement an error is that was found after parsing: what it names is looked for among the tokens, the first place
-//! counts. Knows messages as PostgreSQL words them, and no catalog.
+//! Finds the position in a statement of an error that was raised after parsing. It searches the tokens for the first occurrence
+//! of the object that the error names. It relies on PostgreSQL's wording of messages and does not consult the catalog.
 
 mod find;
 
@@ -9,7 +9,7 @@ use crate::Parsed;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use quiver_base::{Error, SqlState, Subject};
 
-/// The error of a name that says where it stands, with that position if PostgreSQL gives it one.
+/// Converts an error's line and column to a position in the statement, if PostgreSQL reports a position for such an error.
 pub fn located(error: Error, parsed: &Parsed) -> Error {
     let (first, indent) = parsed.start;
     match error.place().filter(|_| error.position().is_none() && has_places(&parsed.sql)) {
@@ -23,7 +23,7 @@ pub fn located(error: Error, parsed: &Parsed) -> Error {
     }
 }
 
-/// Where the operator stands that an error is about: it is the first of its kind from a place on.
+/// The location of the operator that an error names: its first occurrence at or after `from`.
 fn operator_from(error: &Error, sql: &str, from: Location) -> Option<Location> {
     let operator = Culprit::of(error).filter(|culprit| matches!(culprit, Culprit::Operator(_)))?;
     let mut tokens = tokens(sql)?;
@@ -46,7 +46,7 @@ fn has_places(sql: &str) -> bool {
     }
 }
 
-/// The error with the position of what it names, for the errors that PostgreSQL gives one. Others stay as they are.
+/// Adds the position of the named object to an error for which PostgreSQL reports one. Other errors are unchanged.
 pub fn placed(error: Error, sql: &str) -> Error {
     // An error with a context comes from the text of a function, or from the data of COPY.
     if error.position().is_some() || error.whereabouts().is_some() {
@@ -67,7 +67,7 @@ fn tokens(sql: &str) -> Option<Vec<TokenWithSpan>> {
     Some(tokens)
 }
 
-/// The first of a statement's parameters that is not among so many given ones, with its dollar.
+/// The statement's first parameter, with its `$`, that is not among the `given` ones.
 pub fn first_parameter(sql: &str, given: usize) -> Option<String> {
     let is_given = |id: &str| id.parse().is_ok_and(|number: usize| number <= given);
     tokens(sql)?.into_iter().find_map(|token| match token.token {
@@ -90,13 +90,13 @@ pub fn with_parameters_replaced(sql: &str, values: &[String]) -> String {
     replaced + &sql[copied..]
 }
 
-/// What statements begin with whose names PostgreSQL looks up while it analyses them.
+/// The first words of the statements whose names PostgreSQL resolves during analysis.
 const QUERIES: [&str; 12] = [
     "select", "with", "values", "table", "insert", "update", "delete", "merge", "explain", "prepare",
     "declare", "execute",
 ];
 
-/// Whether PostgreSQL says where such a thing is in such a statement.
+/// Whether PostgreSQL reports a position for this kind of culprit in this kind of statement.
 fn is_placed(tokens: &[TokenWithSpan], place: &Culprit<'_>) -> bool {
     let word = |at: usize, expected: &str| tokens.get(at).is_some_and(|token| at_word(token, expected));
     let has = |expected: &str| tokens.iter().any(|token| at_word(token, expected));
@@ -117,18 +117,18 @@ fn is_placed(tokens: &[TokenWithSpan], place: &Culprit<'_>) -> bool {
     }
 }
 
-/// What an error is about.
+/// The part of a statement that an error refers to.
 #[derive(Debug, PartialEq)]
 enum Culprit<'a> {
     /// A column, with or without its table, as a path that may be written shorter.
     Column(&'a str),
     /// A column that is written to.
     Target(&'a str),
-    /// A column that is written to twice: the second place.
+    /// The second occurrence of a column that is assigned twice.
     TargetAgain(&'a str),
     /// A table.
     Relation(&'a str),
-    /// What stands before a column.
+    /// The qualifier of a column.
     Qualifier(&'a str),
     Function(&'a str),
     Operator(&'a str),
@@ -142,11 +142,11 @@ enum Culprit<'a> {
     Literal(&'a str),
     /// A number after a keyword.
     Number(&'a str, &'a str),
-    /// What follows a keyword.
+    /// The token after a keyword.
     After(&'a str),
-    /// What follows the last of a keyword.
+    /// The token after the last occurrence of a keyword.
     AfterLast(&'a str),
-    /// The keyword itself, the last one of several.
+    /// The last occurrence of a keyword.
     Last(&'a str),
     /// The second of several values in the parentheses or brackets after a keyword.
     Second(&'a str),
@@ -243,7 +243,7 @@ impl Culprit<'_> {
     }
 }
 
-/// Values of types that do not go together.
+/// The culprit of a type mismatch.
 fn mismatch(message: &str) -> Option<Culprit<'_>> {
     if let Some(rest) = message.strip_prefix("argument of ") {
         return match rest.split(' ').next()? {
@@ -265,7 +265,7 @@ fn mismatch(message: &str) -> Option<Culprit<'_>> {
     }
 }
 
-/// What the grammar lets pass and the analysis does not.
+/// The culprit of a syntax error that is raised during analysis and not by the grammar.
 fn syntax(message: &str) -> Option<Culprit<'_>> {
     if message.starts_with("each ") && message.ends_with(" query must have the same number of columns") {
         return Some(Culprit::AfterLast("SELECT"));

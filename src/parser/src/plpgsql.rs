@@ -1,5 +1,5 @@
-//! The syntax tree of a routine's body. Variables are numbered here. The SQL inside stays text until it first runs, because a branch
-//! that is never taken may use tables or features that do not exist.
+//! The syntax tree of a routine's body. Variables are numbered here. The SQL inside stays text until it first runs, because a
+//! branch that is never taken may use tables or features that do not exist.
 #![allow(missing_docs)] // the variants and fields are named after the clauses
 
 mod blocks;

@@ -1,5 +1,5 @@
-//! Parses queries, expressions and type names with sqlparser. If sqlparser refuses one, PostgreSQL's grammar decides between a syntax error
-//! and a missing feature.
+//! Parses queries, expressions and type names with sqlparser. If sqlparser refuses one, PostgreSQL's grammar decides between a
+//! syntax error and a missing feature.
 
 use crate::cursor::Cursor;
 use crate::depth::RECURSION_LIMIT;

@@ -1,7 +1,8 @@
 //! Checks queries, expressions and type names against PostgreSQL's grammar, without building a tree.
 //!
-//! The check finds the end of an expression in a utility statement. It also runs when sqlparser has refused a query, and tells a syntax
-//! error from a valid form that sqlparser lacks. Some of those forms have an equivalent spelling, with which sqlparser gets a second try.
+//! The check finds the end of an expression in a utility statement. It also runs when sqlparser has refused a query, and tells a
+//! syntax error from a valid form that sqlparser lacks. Some of those forms have an equivalent spelling, with which sqlparser
+//! gets a second try.
 
 mod calls;
 mod expressions;

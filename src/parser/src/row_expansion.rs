@@ -1,5 +1,5 @@
-//! `(row).*` in a select list. sqlparser has a node for it, but does not read it in PostgreSQL's dialect. The star is therefore parsed as
-//! the name of a field, and the tree is corrected afterwards.
+//! `(row).*` in a select list. sqlparser has a node for it, but does not read it in PostgreSQL's dialect. The star is therefore
+//! parsed as the name of a field, and the tree is corrected afterwards.
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, Expr, Select, SelectItem, SelectItemQualifiedWildcardKind, VisitMut, VisitorMut,

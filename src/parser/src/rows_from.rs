@@ -1,5 +1,6 @@
-//! `ROWS FROM (f(x) AS (a int), g(y))`, which sqlparser does not know, as a call of one function whose arguments are the others. A list of column
-//! definitions is the right operand of `AS`, and each definition a cast. The tree's text reads back as the same tree.
+//! `ROWS FROM (f(x) AS (a int), g(y))`, which sqlparser does not know, as a call of one function whose arguments are the others.
+//! A list of column definitions is the right operand of `AS`, and each definition a cast. The tree's text reads back as the same
+//! tree.
 
 use super::at_word;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident};
@@ -9,7 +10,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 /// The name of that function, folded.
 pub const ROWS_FROM: &str = "rows from";
 
-/// What two parentheses enclose, or the whole statement.
+/// The contents of a pair of parentheses, or the whole statement.
 #[derive(Clone, Copy, PartialEq)]
 enum Level {
     Other,
@@ -17,7 +18,7 @@ enum Level {
     Tables,
     /// The calls of ROWS FROM.
     Calls,
-    /// The column definitions of one of these.
+    /// The column definitions of one of those calls.
     Definitions,
 }
 
@@ -29,7 +30,8 @@ pub(super) fn as_calls(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_solid = |token: &&TokenWithSpan| !matches!(token.token, Token::Whitespace(_));
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     let (mut level, mut around) = (Level::Other, Vec::new());
-    // `opens`: what a parenthesis would enclose here. `is_first`: nothing but a parenthesis or a comma came since the last item of a list.
+    // `opens`: what a parenthesis would enclose here. `is_first`: nothing but a parenthesis or a comma came since the last item
+    // of a list.
     let (mut opens, mut is_first) = (Level::Other, false);
     for (at, token) in tokens.iter().enumerate() {
         let mut token = token.clone();
@@ -97,7 +99,7 @@ pub(super) fn spell_out_definitions(expr: &mut Expr) {
     }
 }
 
-/// Whether a keyword behind this token is one: not a name, nor a part of IS DISTINCT FROM.
+/// Whether a keyword after this token acts as a keyword, and is neither a name nor part of IS DISTINCT FROM.
 fn may_end_clause(token: &TokenWithSpan) -> bool {
     token.token != Token::Period && !at_word(token, "as") && !at_word(token, "distinct")
 }

@@ -47,7 +47,7 @@ pub enum SessionCommand {
     SetAuthorization { name: Option<String>, scope: SetScope },
     /// SET CONSTRAINTS.
     SetConstraints {
-        /// Each with its schema, if that was said; none: ALL.
+        /// The constraints, each with its schema if one was given. An empty list means ALL.
         names: Vec<(Option<String>, String)>,
         /// DEFERRED, else IMMEDIATE.
         deferred: bool,
@@ -75,7 +75,7 @@ pub enum SessionCommand {
         hold: bool,
         binary: bool,
         query: Box<Parsed>,
-        /// Of the query's parameters, in order; empty in a simple query.
+        /// The values of the query's parameters, in order. The list is empty in a simple query.
         values: Vec<(SqlType, ScalarValue)>,
     },
     /// FETCH, MOVE.
@@ -94,10 +94,10 @@ impl SessionCommand {
     }
 }
 
-/// What BEGIN and SET TRANSACTION say; `None`: nothing.
+/// The modes of BEGIN and SET TRANSACTION. `None` means that a mode was not given.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionModes {
-    /// ISOLATION LEVEL, as it is carried out and as it was called.
+    /// ISOLATION LEVEL: the level that is applied, and the name of the level that was requested.
     pub isolation: Option<(Isolation, &'static str)>,
     /// READ ONLY, READ WRITE.
     pub read_only: Option<bool>,
@@ -115,15 +115,15 @@ pub enum Discard {
     Temp,
 }
 
-/// Where a cursor goes.
+/// The direction and distance of FETCH or MOVE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// So many rows on; `u64::MAX`: all. 0: the current row again.
+    /// Forward by this many rows. `u64::MAX` means all rows, and 0 means the current row again.
     Forward(u64),
-    /// So many rows back; `u64::MAX`: all.
+    /// Backward by this many rows. `u64::MAX` means all rows.
     Backward(u64),
     /// The n-th row, from the end if negative; 0: before the first.
     Absolute(i64),
-    /// n rows on or back, and that row only.
+    /// Only the row at this offset from the current one.
     Relative(i64),
 }

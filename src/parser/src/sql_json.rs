@@ -35,8 +35,8 @@ impl JsonTest<'_> {
     }
 }
 
-/// Reads `IS [NOT] JSON …` if that comes next. sqlparser has no node for it, but an operator with the words as its right operand prints
-/// the same.
+/// Reads `IS [NOT] JSON …` if that comes next. sqlparser has no node for it, but an operator with the words as its right operand
+/// prints the same.
 pub(crate) fn test(parser: &mut Parser<'_>, value: &Expr) -> Option<Expr> {
     let op = match () {
         () if parser.parse_keywords(&[Keyword::IS, Keyword::JSON]) => "IS",

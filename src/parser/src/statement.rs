@@ -1,4 +1,4 @@
-//! A parsed statement, sorted by who handles it, and whether it writes.
+//! A parsed statement, classified by the component that executes it, and tests for whether it writes.
 
 use super::admin::AdminCommand;
 use super::ddl::Ddl;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// One statement of a query string.
 #[derive(Clone, Debug)]
 pub struct Parsed {
-    /// What it is.
+    /// The statement's kind and syntax tree.
     pub statement: Statement,
     /// The clauses that the tree has no node for.
     pub extensions: Arc<Extensions>,
@@ -20,9 +20,9 @@ pub struct Parsed {
     pub sql: String,
     /// The byte offset of `sql` in the query string it came from.
     pub offset: usize,
-    /// The line and the column there: places in the tree count from the start of the query string.
+    /// The line and column at which `sql` starts. Locations in the tree count from the start of the query string.
     pub start: (u64, u64),
-    /// Where pg_stat_statements counts it.
+    /// The statement's cached entry in pg_stat_statements.
     pub mark: Mark,
 }
 
@@ -62,7 +62,7 @@ impl Parsed {
     }
 }
 
-/// Sorted by who handles it.
+/// A statement, classified by the component that executes it.
 #[derive(Clone, Debug)]
 pub enum Statement {
     /// Nothing between two semicolons.
@@ -77,7 +77,7 @@ pub enum Statement {
     Ddl(Box<Ddl>),
     /// COPY.
     Copy(Box<CopyStatement>),
-    /// BEGIN, COMMIT, SET, SHOW, PREPARE, DECLARE, DISCARD …: of the session itself.
+    /// BEGIN, COMMIT, SET, SHOW, PREPARE, DECLARE, DISCARD and other statements about the session.
     Session(Box<SessionCommand>),
     /// CREATE ROLE, CREATE DATABASE, GRANT role …
     Admin(Box<AdminCommand>),
@@ -101,7 +101,7 @@ pub fn is_write(query: &Query) -> bool {
     )
 }
 
-/// Whether it or a part of its WITH writes.
+/// Whether a query or a part of its WITH clause writes.
 pub fn writes(query: &Query) -> bool {
     is_write(query) || parts_that_write(query)
 }

@@ -1,4 +1,5 @@
-//! Inspects the string literals of a query as the client wrote them: enforces `backslash_quote`, and hides passwords before a query is shown.
+//! Inspects the string literals of a query as the client wrote them: enforces `backslash_quote`, and hides passwords before a
+//! query is shown.
 
 use super::escapes;
 use super::text::Text;
@@ -64,8 +65,8 @@ fn literals(sql: &str, is_within_code: bool) -> Option<Vec<Literal>> {
 
 /// Fails with 22P06 if `sql` writes a quote as `\'` and `backslash_quote` forbids that.
 ///
-/// In encodings such as SJIS, the last byte of a character can be that of a backslash. A client that escapes quotes with backslashes, byte by
-/// byte, can then be made to end a string early.
+/// In encodings such as SJIS, the last byte of a character can be that of a backslash. A client that escapes quotes with
+/// backslashes, byte by byte, can then be made to end a string early.
 pub fn check_backslash_quote(sql: &str, settings: &Settings) -> Result<()> {
     if !sql.as_bytes().contains(&b'\\') || !sql.contains("\\'") {
         return Ok(());

@@ -3,11 +3,11 @@
 use super::at_word;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// The tokens with such calls in the words that are known.
+/// Rewrites such calls into the FROM and FOR syntax.
 pub(super) fn in_known_words(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let solid: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    // Of each open parenthesis, whether it is substring's.
+    // For each open parenthesis, whether it belongs to a call of substring.
     let mut open = Vec::new();
     for (place, at) in solid.iter().copied().enumerate() {
         let is = |place: usize, word| solid.get(place).is_some_and(|at| at_word(&tokens[*at], word));

@@ -1,4 +1,4 @@
-//! Statements told apart, split and refused with positions.
+//! Tests that statements are classified and split, and that errors have positions.
 
 #![allow(clippy::unwrap_used)] // tests
 

@@ -1,4 +1,4 @@
-//! Small parts of sqlparser's tree: those that statements build for themselves, and the places of names in the text.
+//! Helpers for sqlparser's tree: they build synthetic nodes, and attach the source positions of nodes to errors.
 
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
@@ -13,7 +13,7 @@ pub fn idents(name: &ObjectName) -> Vec<Ident> {
     name.0.iter().filter_map(|part| part.as_ident().cloned()).collect()
 }
 
-/// The error at a place of the text. What a statement has built for itself has none.
+/// Attaches a source position to an error. Synthetic nodes have no position, and leave the error unchanged.
 pub fn at_span(error: Error, span: Span) -> Error {
     if span.start.line == 0 { error } else { error.with_place(span.start.line, span.start.column) }
 }

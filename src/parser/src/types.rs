@@ -21,7 +21,7 @@ pub fn serial(ty: &DataType) -> Option<SqlType> {
     }
 }
 
-/// Finds the types that statements made.
+/// Looks up user-defined types.
 type Made<'a> = &'a dyn Fn(&ObjectName) -> Option<SqlType>;
 
 /// The type that a name stands for in any database; 42704 if there is none.
@@ -113,7 +113,8 @@ pub fn is_always_built_in(ty: &DataType) -> bool {
         && sql_type(ty).is_ok()
 }
 
-/// Whether a name has another schema than `pg_catalog`. It then means a built-in type only if that schema has no type of this name.
+/// Whether a name has another schema than `pg_catalog`. It then means a built-in type only if that schema has no type of this
+/// name.
 fn has_other_schema(name: &ObjectName) -> bool {
     name.0
         .iter()
@@ -353,7 +354,7 @@ fn numeric(info: &ExactNumberInfo) -> Result<SqlType> {
     Ok(SqlType::Numeric(Some((precision as u16, scale as i16))))
 }
 
-/// Whether DataFusion's own expressions lose what a value is, since its Arrow type carries something else as well.
+/// Whether DataFusion's own expressions lose this SQL type, because its Arrow type also represents other SQL types.
 pub fn needs_label(ty: &SqlType) -> bool {
     match ty {
         SqlType::Array(item) => needs_label(item),
@@ -371,7 +372,7 @@ pub fn needs_label(ty: &SqlType) -> bool {
     }
 }
 
-/// Whether an expression that chooses among values of the type is to say what it is: strings of other types than text too.
+/// Whether an expression that chooses among values of this type must label its result. This includes varchar and char.
 pub fn is_lost_in_choice(ty: &SqlType) -> bool {
     needs_label(ty) || matches!(ty, SqlType::Varchar(_) | SqlType::Bpchar(_))
 }

@@ -1,5 +1,5 @@
-//! Parses every statement that is not planned, following PostgreSQL 16's grammar. A statement or clause that Quiver lacks fails here with
-//! 0A000 and its name.
+//! Parses every statement that is not planned, following PostgreSQL 16's grammar. A statement or clause that Quiver lacks fails
+//! here with 0A000 and its name.
 
 mod access;
 mod aggregates;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 type Kept = BTreeMap<String, String>;
 
-/// The settings in transit: the initial values, the current ones, and those that will apply after COMMIT.
+/// The settings in transit: the initial and current values, and those that will apply after COMMIT and after ROLLBACK.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CarriedSettings {
     initial: Kept,

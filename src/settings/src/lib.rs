@@ -429,7 +429,8 @@ impl Settings {
         }
     }
 
-    /// The schemas to look in, in order; `"$user"` already replaced, pg_catalog not added. Schemas that do not exist are among them.
+    /// The schemas to look in, in order; `"$user"` already replaced, pg_catalog not added. Schemas that do not exist are among
+    /// them.
     pub fn search_path(&self) -> Vec<String> {
         self.read(|read| read.search_path.clone())
     }

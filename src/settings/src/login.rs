@@ -1,5 +1,5 @@
-//! The role that a session acts as, and the schemas of its search path that this role may use. Settings hold role names, which stop
-//! naming a role when it is renamed or dropped.
+//! The role that a session acts as, and the schemas of its search path that this role may use. Settings hold role names, which
+//! stop naming a role when it is renamed or dropped.
 
 use super::{Settings, State};
 use quiver_base::DatabaseId;
@@ -31,8 +31,8 @@ impl Settings {
         state.role_named(catalog, state.session_user())
     }
 
-    /// Records the catalog that the session's statement sees. The search path then leaves out the schemas that the current role may not
-    /// use, as PostgreSQL's does.
+    /// Records the catalog that the session's statement sees. The search path then leaves out the schemas that the current role
+    /// may not use, as PostgreSQL's does.
     pub fn see_catalog(&self, catalog: &Arc<Catalog>, database: DatabaseId) {
         let is_known = |(seen, _): &(Arc<Catalog>, _)| seen.definitions == catalog.definitions;
         if !self.state.read().seen.as_ref().is_some_and(is_known) {
@@ -49,8 +49,9 @@ impl Settings {
 }
 
 impl State {
-    /// Resolves one of the session's role names. Renaming or dropping a role never gives its open sessions the privileges of another role.
-    /// The server's own sessions, and a name that is no role, which loopback lets in, act as the bootstrap superuser.
+    /// Resolves one of the session's role names. Renaming or dropping a role never gives its open sessions the privileges of
+    /// another role. The server's own sessions, and a name that is no role, which loopback lets in, act as the bootstrap
+    /// superuser.
     fn role_named(&self, catalog: &Catalog, name: &str) -> u32 {
         match (self.user == name).then(|| self.login_role.unwrap_or(BOOTSTRAP_ROLE)) {
             Some(BOOTSTRAP_ROLE) => catalog.role(name).map_or(BOOTSTRAP_ROLE, |role| role.id),

@@ -1,5 +1,5 @@
-//! The settings inside a user-defined function. They are a copy of the caller's, because other parts of the caller's plan keep running
-//! during the call, and must never see the role or the SET clauses of the function.
+//! The settings inside a user-defined function. They are a copy of the caller's, because other parts of the caller's plan keep
+//! running during the call, and must never see the role or the SET clauses of the function.
 
 use super::{SetScope, Settings, Values};
 use quiver_base::{Error, Result, SqlState};
@@ -64,7 +64,8 @@ impl NestedSettings {
         Ok(())
     }
 
-    /// Ends a successful call, and passes the changes of its body on to the caller. A SET LOCAL of a setting that has a SET clause ends here.
+    /// Ends a successful call, and passes the changes of its body on to the caller. A SET LOCAL of a setting that has a SET
+    /// clause ends here.
     pub fn leave(&self, caller: &Settings, clauses: &[(String, String)]) {
         let own = self.settings.state.read();
         if Arc::ptr_eq(&own.current, &self.entered.0) {

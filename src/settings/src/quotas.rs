@@ -1,4 +1,5 @@
-//! The settings that are quotas. They are stored with a role or a database, only superusers change them, and a session can only show them.
+//! The settings that are quotas. They are stored with a role or a database, only superusers change them, and a session can only
+//! show them.
 
 use super::value::canonical;
 use super::{Settings, definition};
@@ -85,7 +86,8 @@ impl Holder {
     }
 }
 
-/// Checks the value of a quota, and returns it as the catalog stores it. The cluster reads the retention itself, and knows only one unit.
+/// Checks the value of a quota, and returns it as the catalog stores it. The cluster reads the retention itself, and knows only
+/// one unit.
 pub fn check_quota(name: &str, value: &str) -> Result<String> {
     let Some(definition) = definition(name) else { return Ok(value.to_owned()) };
     let number = canonical(definition, value)?;

@@ -6,8 +6,8 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_types::catalog::is_reserved;
 
 impl Settings {
-    /// The value to keep for a setting. The name of a configuration gets its schema, so that a later search path cannot change its meaning.
-    /// Without a catalog, as for the default of a role, the name is looked up when it is used.
+    /// The value to keep for a setting. The name of a configuration gets its schema, so that a later search path cannot change
+    /// its meaning. Without a catalog, as for the default of a role, the name is looked up when it is used.
     pub(super) fn with_resolved_name(&self, setting: &str, value: String) -> Result<String> {
         const SETTING: &str = "default_text_search_config";
         let Some(access) = setting.eq_ignore_ascii_case(SETTING).then(|| self.access()).flatten() else {

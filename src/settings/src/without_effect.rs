@@ -1,4 +1,5 @@
-//! The settings that are accepted, checked and shown, but have no effect. Clients, dumps and tuning scripts set them as a matter of course.
+//! The settings that are accepted, checked and shown, but have no effect. Clients, dumps and tuning scripts set them as a matter
+//! of course.
 
 use super::kind::{Definition, INT_MAX, Kind, blocks, ignored, int, kb, ms, seconds};
 

@@ -1,5 +1,6 @@
-//! What pg_stat_statements shows: how often statements of each shape ran, how long they took and how many rows they gave. A session finds the
-//! entry of a statement once and keeps it with the parsed statement, so that a run costs two looks at the clock and one at the entry.
+//! Collects the data of pg_stat_statements: the number of executions, the time and the rows for each statement shape. A session
+//! looks up a statement's entry once and caches it with the parsed statement, so an execution costs two clock reads and one
+//! update of the entry.
 
 mod shape;
 
@@ -12,19 +13,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// pg_stat_statements.max: entries that are kept.
+/// pg_stat_statements.max: the maximum number of entries.
 pub(crate) const ENTRIES_MAX: usize = 5_000;
-/// What share of them goes at once when there are more: those that ran least.
+/// When the table is full, one in this many entries is evicted, starting with the least used.
 const EVICTED: usize = 20;
-/// How much a run of long ago counts less than a new one, at each eviction.
+/// The factor by which each entry's usage decays at every eviction, so that old executions count less.
 const USAGE_DECAY: f64 = 0.99;
-/// What an entry takes beside its text, in bytes.
+/// The memory of an entry without its text, in bytes.
 const ENTRY_BYTES: usize = 320;
 
-/// Whose statement it is, and of what shape.
+/// Identifies an entry by role, database and statement shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Key {
-    /// The role that ran it.
+    /// The role that ran the statement.
     pub role: u32,
     /// The database in which the statement ran.
     pub database: DatabaseId,
@@ -32,7 +33,7 @@ pub struct Key {
     pub shape: i64,
 }
 
-/// The entries that a reset means: `None` stands for any.
+/// Selects the entries to reset. `None` matches any value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyPattern {
     /// The oid of a role.
@@ -52,19 +53,19 @@ impl KeyPattern {
     }
 }
 
-/// Statements of one shape.
+/// The statistics of the statements with one key.
 #[derive(Debug)]
 pub struct Entry {
     /// The role, database and query id.
     pub key: Key,
-    /// Constants are `$1`, `$2`, …
+    /// The statement's text, with `$1`, `$2`, … in place of constants.
     pub text: Box<str>,
     counts: Mutex<Counts>,
-    /// Cleared when it leaves the table: who keeps it has to look again.
+    /// Cleared when the entry is removed from the table, so that a cached reference is looked up again.
     is_listed: AtomicBool,
 }
 
-/// Milliseconds but for the first and the last two.
+/// The counters of an entry. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Counts {
     /// The number of executions.
@@ -81,7 +82,7 @@ pub struct Counts {
     squares: f64,
     /// The number of rows returned or changed.
     pub rows: u64,
-    /// Runs, those of long ago counted less.
+    /// The number of executions, decayed over time. Eviction removes the entries with the lowest usage.
     usage: f64,
 }
 
@@ -99,7 +100,7 @@ impl Counts {
         self.usage += 1.0;
     }
 
-    /// Adds the runs of another node. Both have counted some.
+    /// Adds the counters of another node. Both sides must have at least one execution.
     pub fn merge(&mut self, other: Counts) {
         let (own, others, apart) = (self.calls as f64, other.calls as f64, other.mean - self.mean);
         self.squares += other.squares + apart * apart * own * others / (own + others);
@@ -110,7 +111,7 @@ impl Counts {
         self.rows += other.rows;
     }
 
-    /// Of the population, as PostgreSQL has it.
+    /// The population standard deviation of the execution time, as in PostgreSQL.
     pub fn deviation(&self) -> f64 {
         if self.calls > 1 { (self.squares / self.calls as f64).sqrt() } else { 0.0 }
     }
@@ -131,7 +132,7 @@ pub struct StatStatements(Mutex<Table>);
 struct Table {
     entries: HashMap<Key, Arc<Entry>>,
     memory: Reservation,
-    /// What a new entry begins with, so that it does not go before it can run again.
+    /// The initial usage of a new entry, which protects it from eviction before it can run again.
     usage: f64,
     info: Info,
 }
@@ -139,14 +140,14 @@ struct Table {
 /// pg_stat_statements_info.
 #[derive(Clone, Copy, Debug)]
 pub struct Info {
-    /// How often entries had to go.
+    /// The number of times that entries were evicted.
     pub evictions: u64,
-    /// When all were taken away, in microseconds since 1970.
+    /// The time of the last full reset, in microseconds since 1970.
     pub reset_us: i64,
 }
 
 impl StatStatements {
-    /// None yet. `memory` grows with them.
+    /// Creates an empty table. Its entries are charged to `memory`.
     pub fn new(memory: Reservation) -> StatStatements {
         let info = Info { evictions: 0, reset_us: now_us() };
         StatStatements(Mutex::new(Table { entries: HashMap::new(), memory, usage: 1.0, info }))
@@ -171,7 +172,7 @@ impl StatStatements {
         Some(entry)
     }
 
-    /// All that have run.
+    /// The entries with at least one completed execution.
     pub fn list(&self) -> Vec<Arc<Entry>> {
         let entries: Vec<Arc<Entry>> = self.0.lock().entries.values().cloned().collect();
         entries.into_iter().filter(|entry| entry.counts.lock().calls > 0).collect()
@@ -193,7 +194,7 @@ impl StatStatements {
 }
 
 impl Table {
-    /// Makes room.
+    /// Decays the usage of all entries and evicts the least used ones.
     fn evict(&mut self) {
         let mut usages: Vec<f64> = self
             .entries
@@ -230,11 +231,11 @@ impl Table {
     }
 }
 
-/// The entry of a parsed statement, once it has run.
+/// Caches the entry of a parsed statement once it has run.
 #[derive(Debug, Default)]
 pub struct Mark(Mutex<Option<Arc<Entry>>>);
 
-/// A copy may run for somebody else.
+/// A clone starts empty, because it may run for another role or database.
 impl Clone for Mark {
     fn clone(&self) -> Mark {
         Mark::default()
@@ -242,7 +243,7 @@ impl Clone for Mark {
 }
 
 impl Mark {
-    /// The entry for who runs the statement now. `sql` is its text with all constants.
+    /// The entry for the given role and database. `sql` is the statement's text with all constants.
     pub fn entry(
         &self,
         all: &StatStatements,
@@ -262,12 +263,12 @@ impl Mark {
     }
 }
 
-/// A statement that runs.
+/// One execution of a statement that is being timed.
 #[derive(Debug)]
 pub struct Run {
     entry: Arc<Entry>,
     began: Instant,
-    /// What it took until its client had enough rows for the time being, and how many those were.
+    /// The time spent and the rows returned before the last pause.
     before: Duration,
     rows: u64,
 }
@@ -289,7 +290,7 @@ impl Run {
         self.began = Instant::now();
     }
 
-    /// It has ended well, with so many more rows.
+    /// Records a successful execution. `rows` is the number of rows since the last pause.
     pub fn end(self, rows: u64) {
         let elapsed = self.before + self.began.elapsed();
         self.entry.counts.lock().add(elapsed, self.rows + rows);

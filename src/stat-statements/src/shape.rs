@@ -1,13 +1,14 @@
-//! A statement's shape: its text with `$1`, `$2`, … for constants, and a number that statements share which differ in constants, blanks,
-//! comments and the case of words alone. Constants are those that PostgreSQL's pg_stat_statements takes out.
+//! Normalises a statement into its shape: the text with `$1`, `$2`, … in place of constants, and a query id. Statements share
+//! the id if they differ only in constants, white space, comments and the case of words. The constants are those that
+//! PostgreSQL's pg_stat_statements replaces.
 
 use quiver_types::catalog::is_reserved;
 use quiver_types::tokens::{Token, TokenKind, Tokens};
 use xxhash_rust::xxh3::Xxh3;
 
-/// Longer texts are cut, in bytes: rows of VALUES may be many.
+/// The maximum length of a stored text in bytes. Longer texts, such as long VALUES lists, are truncated.
 const TEXT_BYTES_MAX: usize = 16 << 10;
-/// Statements whose constants are taken out. In others constants belong to what is made or set.
+/// The first words of statements whose constants are replaced. Elsewhere, constants are part of a definition or a setting.
 const QUERIES: [&str; 11] =
     ["select", "insert", "update", "delete", "with", "values", "table", "merge", "explain", "declare", "("];
 /// Types whose name may stand before a parenthesis with its length or precision.
@@ -65,10 +66,10 @@ impl Shape {
     }
 }
 
-/// What came last.
+/// The kind of the previous token.
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Last {
-    /// An operator, an opening parenthesis, a comma, or a word that no value can be: a sign belongs to the number after it.
+    /// An operator, an opening parenthesis, a comma, or a word that cannot be a value. A following sign is part of its number.
     #[default]
     Open,
     /// A name, a constant, a closing parenthesis.
@@ -77,7 +78,7 @@ enum Last {
     Sign,
     /// IS, or IS NOT.
     Is,
-    /// BY, or a comma of its list: a number is a place in the output.
+    /// BY, or a comma in its list. A following number is the position of an output column, not a constant.
     By,
     /// `::` or AS, and a name after it.
     Type,
@@ -86,20 +87,20 @@ enum Last {
 
 struct Reader<'a> {
     sql: &'a str,
-    /// Up to where `out` has the text.
+    /// The offset in `sql` up to which the text has been written to `out`.
     kept: usize,
     out: String,
     hash: Xxh3,
     has_constants: bool,
     last: Last,
-    /// GROUP or ORDER came last.
+    /// Whether the previous word was GROUP or ORDER.
     is_list: bool,
     depth: usize,
     /// The depth of a list of GROUP BY or ORDER BY.
     list_depth: Option<usize>,
     /// The depth of a type's length and precision.
     type_depth: Option<usize>,
-    /// The last parameter.
+    /// The highest parameter number so far.
     numbers: usize,
 }
 
@@ -142,7 +143,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A token that stays.
+    /// Hashes a token that is not replaced.
     fn other(&mut self, text: &str, last: Last) {
         self.hash.update(text.as_bytes());
         self.hash.update(b"\0");
@@ -240,7 +241,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// As pg_stat_statements of PostgreSQL shows them.
+    /// The expected texts are those that PostgreSQL's pg_stat_statements shows.
     #[test]
     fn constants_are_those_that_postgresql_takes_out() {
         for (sql, shown) in [

@@ -30,8 +30,8 @@ pub fn holds_numerics(ty: &SqlType) -> bool {
     }
 }
 
-/// The types whose modifier rounds values and is part of their Arrow type: [numerics](holds_numerics), and arrays of times. Values with
-/// different modifiers meet in the type without one.
+/// The types whose modifier rounds values and is part of their Arrow type: [numerics](holds_numerics), and arrays of times.
+/// Values with different modifiers meet in the type without one.
 pub fn rounds_by_modifier(ty: &SqlType) -> bool {
     holds_numerics(ty) || ty.is_array() && ty.leaf().clone().with_precision(Some(0)).has_time_modifier()
 }
@@ -76,7 +76,8 @@ pub fn without_modifier(ty: &SqlType) -> SqlType {
     }
 }
 
-/// The type as which an untyped literal is read before it is assigned. Only the fields of an interval change what a literal means.
+/// The type as which an untyped literal is read before it is assigned. Only the fields of an interval change what a literal
+/// means.
 pub fn literal_type(ty: &SqlType) -> SqlType {
     if ty.interval_fields().is_some() { ty.clone() } else { without_modifier(ty) }
 }

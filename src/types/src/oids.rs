@@ -187,7 +187,8 @@ pub fn type_len(ty: &SqlType) -> i16 {
     }
 }
 
-/// atttypmod: vector(n), bit(n) and their like are n, varchar(n) and char(n) are n + 4, numeric(p, s) as PostgreSQL packs it, else -1.
+/// atttypmod: vector(n), bit(n) and their like are n, varchar(n) and char(n) are n + 4, numeric(p, s) as PostgreSQL packs it,
+/// else -1.
 pub fn type_modifier(ty: &SqlType) -> i32 {
     match ty {
         SqlType::Vector(Some(dim)) | SqlType::Halfvec(Some(dim)) => i32::from(*dim),
@@ -208,8 +209,9 @@ pub fn type_modifier(ty: &SqlType) -> i32 {
     }
 }
 
-/// The modifier that the system catalogs show for a column or a domain. That of a [`SqlType::MultiArray`] is mirrored to below -1, which
-/// PostgreSQL takes for no modifier. `format_type` writes two pairs of brackets for it, so that a dump restores the same type.
+/// The modifier that the system catalogs show for a column or a domain. That of a [`SqlType::MultiArray`] is mirrored to
+/// below -1, which PostgreSQL takes for no modifier. `format_type` writes two pairs of brackets for it, so that a dump restores
+/// the same type.
 pub fn declared_modifier(ty: &SqlType) -> i32 {
     if let SqlType::MultiArray(item) = ty { -3 - type_modifier(item) } else { type_modifier(ty) }
 }

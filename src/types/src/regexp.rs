@@ -1,5 +1,5 @@
-//! The syntax of PostgreSQL's regular expressions. It is here because the input of `jsonpath` checks the patterns of `like_regex`. The
-//! crate `functions` matches them.
+//! The syntax of PostgreSQL's regular expressions. It is here because the input of `jsonpath` checks the patterns of
+//! `like_regex`. The crate `functions` matches them.
 
 pub mod classes;
 pub mod parser;

@@ -1,7 +1,7 @@
 //! Removes from a slice of a column the list items that belong to its other rows.
 //!
-//! Arrow slices a list by its offsets alone, so one row of a batch still refers to the items of all. Code that converts the items together
-//! would then take time in proportion to the batch for each row, as in a trigger or a loop.
+//! Arrow slices a list by its offsets alone, so one row of a batch still refers to the items of all. Code that converts the items
+//! together would then take time in proportion to the batch for each row, as in a trigger or a loop.
 
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray};
 use arrow::buffer::OffsetBuffer;

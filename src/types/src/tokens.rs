@@ -1,5 +1,5 @@
-//! Divides the text of a statement into tokens without copying or decoding them. It serves the code that only needs to know where the
-//! constants are, and that runs for every statement: `pg_stat_statements` and the plan cache.
+//! Divides the text of a statement into tokens without copying or decoding them. It serves the code that only needs to know where
+//! the constants are, and that runs for every statement: `pg_stat_statements` and the plan cache.
 
 /// The lexical class of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

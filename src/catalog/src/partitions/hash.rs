@@ -1,5 +1,6 @@
-//! The hashes by which hash partitioning places rows. They equal PostgreSQL's on a little-endian machine, because a dump loads rows straight
-//! into the partitions that held them. Enums are the exception: PostgreSQL hashes their oids, so its dumps load such rows through the parent.
+//! The hashes by which hash partitioning places rows. They equal PostgreSQL's on a little-endian machine, because a dump loads
+//! rows straight into the partitions that held them. Enums are the exception: PostgreSQL hashes their oids, so its dumps load
+//! such rows through the parent.
 
 use super::values::{canonical, significant};
 use arrow::array::{Array, ArrayRef, AsArray};
@@ -91,7 +92,8 @@ fn of_interval(value: IntervalMonthDayNano, seed: u64) -> u64 {
     of_integer(days.wrapping_mul(DAY_MICROS).wrapping_add(value.nanoseconds / 1_000), seed)
 }
 
-/// Hashes a numeric's digits in base 10,000, without zeros at either end, and the exponent of the first digit. The sign does not count.
+/// Hashes a numeric's digits in base 10,000, without zeros at either end, and the exponent of the first digit. The sign does not
+/// count.
 fn of_decimal(text: &str, seed: u64) -> u64 {
     let text = text.trim_start_matches('-');
     if !text.starts_with(|first: char| first.is_ascii_digit()) {

@@ -1,5 +1,5 @@
-//! Finds the partitions that can hold rows whose keys meet the constraints of a filter. The work depends on the number of values in the filter
-//! and of partitions found, and only logarithmically on the number of all partitions.
+//! Finds the partitions that can hold rows whose keys meet the constraints of a filter. The work depends on the number of values
+//! in the filter and of partitions found, and only logarithmically on the number of all partitions.
 
 use super::directory::{PartitionDirectory, Position, bound_of};
 use super::values::{Encoded, sort_keys};

@@ -1,4 +1,5 @@
-//! Walks partition trees. The partitions of each table are derived from the tables that name it as their parent, and are never stored.
+//! Walks partition trees. The partitions of each table are derived from the tables that name it as their parent, and are never
+//! stored.
 
 use super::{PartitionBound, PartitionDirectory};
 use crate::{Database, KeyColumn, Table};
@@ -125,8 +126,8 @@ impl Database {
         place.indexes.iter().find(|(parent, _)| *parent == of_parent).map(|(_, own)| *own)
     }
 
-    /// The leaf partitions that can hold rows with given values in some columns of a table, each with the positions of its values.
-    /// At a level whose key is not among the columns, every partition can hold every value.
+    /// The leaf partitions that can hold rows with given values in some columns of a table, each with the positions of its
+    /// values. At a level whose key is not among the columns, every partition can hold every value.
     pub fn route_keys(
         &self,
         table: &Arc<Table>,

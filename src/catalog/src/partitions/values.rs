@@ -1,4 +1,5 @@
-//! Encodes the values of partition keys as bytes that compare as the values do. Bounds are stored in this form, so it never changes.
+//! Encodes the values of partition keys as bytes that compare as the values do. Bounds are stored in this form, so it never
+//! changes.
 
 use super::{BoundValue, PartitionStrategy, hash};
 use arrow::array::{Array, ArrayRef, AsArray};
@@ -108,8 +109,8 @@ pub(super) fn sort_keys(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Encoded>>
     })
 }
 
-/// Joins the keys of an array's items. Each byte of an item follows a 1 and the item ends with a 0, so that it sorts before a longer
-/// one. NULL is a 2, which sorts last.
+/// Joins the keys of an array's items. Each byte of an item follows a 1 and the item ends with a 0, so that it sorts before a
+/// longer one. NULL is a 2, which sorts last.
 fn array_key(items: Vec<Encoded>) -> Vec<u8> {
     let framed = |item: Vec<u8>| item.into_iter().flat_map(|byte| [1, byte]).chain([0]).collect();
     items.into_iter().flat_map(|item| item.map_or(vec![2], framed)).collect()

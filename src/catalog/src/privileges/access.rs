@@ -61,8 +61,8 @@ impl Access {
         self.is_superuser || self.catalog.roles.get(&self.role).is_some_and(|role| role.bypass_rls)
     }
 
-    /// Whether the role has the privileges of `role`, and so counts as the owner of that role's objects. Every role has those of PUBLIC,
-    /// and a superuser those of every role.
+    /// Whether the role has the privileges of `role`, and so counts as the owner of that role's objects. Every role has those of
+    /// PUBLIC, and a superuser those of every role.
     pub fn has_privileges_of(&self, role: u32) -> bool {
         self.is_superuser || role == PUBLIC_ROLE || self.inherited.contains(&role)
     }
@@ -150,8 +150,8 @@ impl Access {
         if is_allowed { Ok(()) } else { Err(self.denied(object)) }
     }
 
-    /// Raises 42501 unless the role has one privilege on a relation, or on each of `columns`. If there are none, as in `count(*)`, the
-    /// privilege on any column is enough.
+    /// Raises 42501 unless the role has one privilege on a relation, or on each of `columns`. If there are none, as in
+    /// `count(*)`, the privilege on any column is enough.
     pub fn require_on_columns(
         &self,
         relation: TableId,
@@ -176,8 +176,8 @@ impl Access {
         }
     }
 
-    /// Whether the role may alter and drop an object. Besides the owner, every role may do so in a database with open access, for as long
-    /// as PUBLIC holds every privilege on the object and no row security protects it.
+    /// Whether the role may alter and drop an object. Besides the owner, every role may do so in a database with open access, for
+    /// as long as PUBLIC holds every privilege on the object and no row security protects it.
     pub fn may_alter(&self, object: &Protected) -> bool {
         self.has_privileges_of(object.owner)
             || (self.database.open_access

@@ -70,8 +70,8 @@ impl Acl {
         Ok(())
     }
 
-    /// Removes the privileges and grant options of `item` as REVOKE does. Grants that rest on a lost grant option are removed too if
-    /// `cascade` is set, and raise 2BP01 otherwise.
+    /// Removes the privileges and grant options of `item` as REVOKE does. Grants that rest on a lost grant option are removed too
+    /// if `cascade` is set, and raise 2BP01 otherwise.
     pub fn revoke(
         &mut self,
         item: AclItem,

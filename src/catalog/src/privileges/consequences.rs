@@ -1,5 +1,6 @@
-//! What creating, dropping and giving away an object does to ACLs. Every change of the catalog passes through here, so no statement has
-//! to remember it. A database without stored ACLs never gets an ACL edit from here, and stays readable for older nodes.
+//! Updates ACLs when an object is created, dropped or given a new owner. Every catalog change passes through here, so statements
+//! need not do it themselves. A database without stored ACLs never gets an ACL edit from here, and so stays readable for
+//! older nodes.
 
 use super::{Acl, Securable};
 use crate::{Catalog, CatalogEdit, CatalogObject, Database, Sequence};

@@ -4,8 +4,8 @@ use super::{Acl, AclItem, ObjectKind, PUBLIC_ROLE, Protected, Securable};
 use crate::Database;
 
 impl Database {
-    /// The default privileges of a role that ALTER DEFAULT PRIVILEGES has not changed. Those for a schema (other than 0) only add to
-    /// those for the whole database, so they begin empty.
+    /// The default privileges of a role that ALTER DEFAULT PRIVILEGES has not changed. Those for a schema (other than 0) only add
+    /// to those for the whole database, so they begin empty.
     pub fn initial_defaults(&self, role: u32, schema: u32, kind: ObjectKind) -> Acl {
         if schema != 0 {
             return Acl::default();

@@ -165,7 +165,8 @@ impl Database {
         })
     }
 
-    /// The owner of a schema. Releases without privileges stored the bootstrap superuser in place of `pg_database_owner` for `public`.
+    /// The owner of a schema. Releases without privileges stored the bootstrap superuser in place of `pg_database_owner` for
+    /// `public`.
     pub fn schema_owner(&self, schema: &Schema) -> u32 {
         match self.open_access && schema.id == PUBLIC_SCHEMA && schema.owner == BOOTSTRAP_ROLE {
             true => PredefinedRole::DATABASE_OWNER,

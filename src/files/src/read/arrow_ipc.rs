@@ -1,4 +1,5 @@
-//! Reads Arrow's IPC formats. The messages are framed here, because the library allocates whatever length a damaged file declares.
+//! Reads Arrow's IPC formats. The messages are framed here, because the library allocates whatever length a damaged file
+//! declares.
 
 use super::{BATCH_BYTES, Batches, Rows, batch_rows, check_column_count};
 use crate::errors::{catching, malformed, truncated};
@@ -23,7 +24,7 @@ pub struct ArrowDecoder {
     start: usize,
     schema: Option<SchemaRef>,
     dictionaries: HashMap<i64, ArrayRef>,
-    /// The rest of the last batch, and how many of its rows are returned at once.
+    /// The rest of the last batch, and the number of its rows to return per call.
     batch: Option<(RecordBatch, usize)>,
     rows: u64,
     has_ended: bool,
@@ -75,7 +76,7 @@ impl ArrowDecoder {
         self.schema.clone().filter(|_| self.start == self.pending.len()).ok_or_else(truncated)
     }
 
-    /// The next received bytes. If they fill most of the buffer they keep it, and the bytes after them are copied instead.
+    /// Takes the next received bytes. If they fill most of the buffer, the buffer is reused and the remaining bytes are copied.
     fn take_pending(&mut self, length: usize) -> Buffer {
         let (start, end) = (self.start, self.start + length);
         if length <= self.pending.len() / 4 * 3 {
@@ -95,7 +96,7 @@ impl ArrowDecoder {
         }
     }
 
-    /// Decodes a message if it has come whole.
+    /// Decodes a message if all of it has arrived.
     fn message(&mut self) -> Result<bool> {
         let (length, rest) = match &self.pending[self.start..] {
             [_, ..] if self.has_ended => {

@@ -1,4 +1,5 @@
-//! Reads CSV as columns of text. As in PostgreSQL, an empty field is NULL unless it has quotes, which CSV libraries do not report.
+//! Reads CSV as columns of text. As in PostgreSQL, an empty field is NULL unless it has quotes, which CSV libraries do not
+//! report.
 
 use super::csv_layout::Layout;
 use super::text::{Text, check_row_length, utf8};
@@ -142,7 +143,8 @@ impl Batches for Csv {
                 self.blank_rows += u64::from(record.fields.len() >= columns.len());
                 continue;
             }
-            // Spreadsheets pad rows with empty fields. Where the header has none, one more field means that the values have shifted.
+            // Spreadsheets pad rows with empty fields. Where the header has none, one more field means that the values have
+            // shifted.
             let (count, expected) = (record.fields.len(), columns.len());
             if !(expected..=self.layout.fields_max).contains(&count)
                 || record.fields().skip(expected).any(|it| !it.trim_ascii().is_empty())

@@ -1,5 +1,5 @@
-//! Gives the readers of CSV, JSON Lines and NumPy random files. Valid ones must return their values, and damaged ones must not panic.
-//! `QUIVER_FUZZ_ROUNDS` multiplies the number of files.
+//! Gives the readers of CSV, JSON Lines and NumPy random files. Valid ones must return their values, and damaged ones must not
+//! panic. `QUIVER_FUZZ_ROUNDS` multiplies the number of files.
 #![allow(clippy::unwrap_used)] // tests
 
 use crate::{Format, Guess, Input, ReadOptions, Reader, Rows, Scratch, convert_column};

@@ -2,7 +2,8 @@
 
 use crate::json::{items, members};
 
-/// The rows of a frame in the orientation `columns`, which is the default, `split` or `table`. Returns `None` for any other object.
+/// The rows of a frame in the orientation `columns`, which is the default, `split` or `table`. Returns `None` for any other
+/// object.
 pub(super) fn rows_of_frame(object: &str) -> Option<Vec<String>> {
     let parts = members(object).ok()?;
     match &parts.iter().map(|(key, value)| (key.as_str(), *value)).collect::<Vec<_>>()[..] {

@@ -1,4 +1,5 @@
-//! Reads JSON objects, one after another or in one array. Each key is a column, whose values stay JSON text until their type is known.
+//! Reads JSON objects, one after another or in one array. Each key is a column, whose values stay JSON text until their type is
+//! known.
 
 use super::json_frames::rows_of_frame;
 use super::text::{Text, check_row_length, utf8};

@@ -29,7 +29,7 @@ pub(super) struct Npy {
 
 enum Values {
     ByRow(Stream),
-    /// Fortran's order, in which pandas hands out its values.
+    /// Column-major (Fortran) order, which pandas uses for its values.
     ByColumn(Arc<OpenFile>),
 }
 

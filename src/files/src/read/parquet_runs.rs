@@ -1,7 +1,7 @@
 //! Parquet's hybrid of run-length encoding and bit packing, in which pages store their levels and dictionary indexes.
 
-/// Calls `run` with each value and the number of its repetitions, until these add up to `count`. Returns `None` if the bytes are damaged,
-/// or as soon as `run` does.
+/// Calls `run` with each value and the number of its repetitions, until these add up to `count`. Returns `None` if the bytes are
+/// damaged, or as soon as `run` does.
 pub(super) fn for_each_run(
     mut bytes: &[u8],
     bits: usize,

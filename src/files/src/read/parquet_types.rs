@@ -1,5 +1,5 @@
-//! Reads the two Parquet types whose values the library would change: INT96 timestamps, which overflow as nanoseconds, and intervals, which
-//! lose their months.
+//! Reads the two Parquet types whose values the library would change: INT96 timestamps, which overflow as nanoseconds, and
+//! intervals, which lose their months.
 
 use arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
 use arrow::datatypes::{DataType, FieldRef, IntervalMonthDayNano, Schema, TimeUnit};

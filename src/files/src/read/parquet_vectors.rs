@@ -1,8 +1,8 @@
-//! Reads a Parquet column of lists of floats by copying whole ranges of its pages. The library expands two levels for every float, which
-//! takes most of a load's time.
+//! Reads a Parquet column of lists of floats by copying whole ranges of its pages. The library expands two levels for every
+//! float, which takes most of a load's time.
 //!
-//! This reader knows only lists that are neither NULL nor empty and have no NULL item. It returns `None` for everything else, including
-//! damage, and the library then reads the same rows.
+//! This reader handles only lists that are neither NULL nor empty and have no NULL item. It returns `None` for everything else,
+//! including damage, and the library then reads the same rows.
 
 use super::parquet_runs::for_each_run;
 use arrow::array::{ArrayData, ArrayRef, FixedSizeListArray, LargeListArray, ListArray, make_array};

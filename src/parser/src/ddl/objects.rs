@@ -1,4 +1,5 @@
-//! The syntax trees of statements about indexes, views, schemas, sequences, types and extensions, and of DROP, TRUNCATE and COMMENT.
+//! The syntax trees of statements about indexes, views, schemas, sequences, types and extensions, and of DROP, TRUNCATE and
+//! COMMENT.
 
 use super::Ddl;
 use crate::Parameter;

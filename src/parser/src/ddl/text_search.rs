@@ -36,7 +36,7 @@ pub enum TextSearchChange {
     Mapping(Vec<String>, MappingChange),
 }
 
-/// What becomes of the mappings of some types of tokens.
+/// A change to the mappings of some token types.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)] // the variants and fields are named after the clauses
 pub enum MappingChange {

@@ -1,4 +1,4 @@
-//! Finds among a statement's tokens what an error is about.
+//! Finds the token of a statement that an error refers to.
 
 use super::super::{DIALECT, at_word};
 use super::Culprit;
@@ -10,7 +10,7 @@ use quiver_types::without_modifier;
 const AGGREGATES: [&str; 10] =
     ["count", "sum", "avg", "min", "max", "array_agg", "string_agg", "bool_and", "bool_or", "every"];
 
-/// The token it is first named by.
+/// The position of the first token that matches the culprit.
 pub(super) fn find(place: &Culprit<'_>, tokens: &[TokenWithSpan]) -> Option<usize> {
     let first = |found: &dyn Fn(usize) -> bool| (0..tokens.len()).find(|at| found(*at));
     let is = |at: usize, token: &Token| tokens.get(at).is_some_and(|other| other.token == *token);
@@ -110,7 +110,7 @@ pub(super) fn is_literal(token: &Token, text: &str) -> bool {
     }
 }
 
-/// Past a parenthesis that a clause has around what it says.
+/// Skips the opening parenthesis that a clause such as CHECK has around its expression.
 fn inside(tokens: &[TokenWithSpan], at: usize) -> usize {
     let is_check = at > 0 && at_word(&tokens[at - 1], "check");
     if is_check && at + 1 < tokens.len() { at + 1 } else { at }
@@ -121,7 +121,7 @@ fn is_aggregate(tokens: &[TokenWithSpan], at: usize) -> bool {
         && AGGREGATES.iter().any(|name| at_word(&tokens[at], name))
 }
 
-/// Where each item begins of the list whose parenthesis or bracket is at a place.
+/// The start of each item in the list whose parenthesis or bracket is at `open`.
 fn items(tokens: &[TokenWithSpan], open: usize) -> impl Iterator<Item = usize> {
     let mut depth = 0_usize;
     let mut begins = Vec::new();
@@ -194,7 +194,7 @@ fn named(token: Option<&TokenWithSpan>, name: &str) -> bool {
     }
 }
 
-/// Whether a name is one that is given and not used: `… AS name`.
+/// Whether a name is being defined as an alias, as in `… AS name`.
 fn follows_as(tokens: &[TokenWithSpan], at: usize) -> bool {
     at > 0 && at_word(&tokens[at - 1], "as")
 }

@@ -1,4 +1,5 @@
-//! The syntax of expressions. Precedence does not decide whether an expression is valid, so operands and operators are read in one loop.
+//! The syntax of expressions. Precedence does not decide whether an expression is valid, so operands and operators are read in
+//! one loop.
 
 use super::keywords::is_bare_label;
 use crate::cursor::{Cursor, Kind, is_operator};
@@ -11,7 +12,8 @@ pub(super) enum Place {
     Anywhere,
     /// In a select list, where an operator's keyword can be an alias.
     Output,
-    /// Before a keyword that could continue it, as in `DEFAULT 1 NOT NULL`. Most operators that are keywords need parentheses there.
+    /// Before a keyword that could continue it, as in `DEFAULT 1 NOT NULL`. Most operators that are keywords need parentheses
+    /// there.
     BeforeKeyword,
 }
 

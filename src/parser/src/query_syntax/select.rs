@@ -314,7 +314,7 @@ impl Cursor<'_> {
         Ok(if has_ties { Limit::WithTies } else { Limit::Plain })
     }
 
-    /// FOR UPDATE and its kin. Returns false if none comes next.
+    /// FOR UPDATE and the other locking clauses. Returns false if none comes next.
     fn skip_locks(&mut self) -> Result<bool> {
         let start = self.at;
         if self.take("for read only") {

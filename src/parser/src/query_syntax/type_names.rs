@@ -10,8 +10,8 @@ const WITH_MODIFIERS: [&str; 9] =
     ["int", "integer", "smallint", "bigint", "float", "decimal", "dec", "numeric", "varchar"];
 const NATIONAL: [&str; 3] = ["national character", "national char", "nchar"];
 
-/// The types after whose names sqlparser reads no modifiers, and which have none in PostgreSQL. Released versions accept and ignore
-/// a modifier after `text`.
+/// The types after whose names sqlparser reads no modifiers, and which have none in PostgreSQL. Released versions accept and
+/// ignore a modifier after `text`.
 const WITHOUT_MODIFIERS: [&str; 9] =
     ["bool", "bytea", "date", "float4", "float8", "json", "jsonb", "regclass", "uuid"];
 

@@ -167,7 +167,8 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// sqlparser has no place for subscripts here, so a target with subscripts or fields becomes one word, which prints as it was written.
+    /// sqlparser has no place for subscripts here, so a target with subscripts or fields becomes one word, which prints as it was
+    /// written.
     fn skip_assigned_column(&mut self) -> Result<()> {
         let start = self.at;
         self.skip_column_name()?;

@@ -1,4 +1,4 @@
-//! The forms that clients send are understood, and others are nobody's.
+//! Tests that the session commands which clients send are parsed, and that other forms are not taken for session commands.
 
 #![allow(clippy::unwrap_used)] // tests
 

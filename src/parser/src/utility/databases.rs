@@ -25,7 +25,8 @@ impl Cursor<'_> {
         })
     }
 
-    /// Options, each with or without `=`. An option that cannot differ between databases is accepted with the value that all have.
+    /// Options, each with or without `=`. An option that cannot differ between databases is accepted with the value that all
+    /// have.
     fn database_options(&mut self, is_new: bool) -> Result<DatabaseOptions> {
         let mut options = DatabaseOptions::default();
         self.take("with");

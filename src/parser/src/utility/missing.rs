@@ -1,11 +1,12 @@
-//! Recognises the statements about kinds of objects that Quiver does not have by their first words. The rest of such a statement is not checked.
+//! Recognises the statements about kinds of objects that Quiver does not have by their first words. The rest of such a statement
+//! is not checked.
 
 use crate::Statement;
 use crate::cursor::Cursor;
 use crate::ddl::{AbsentObject, Ddl};
 use quiver_base::{Error, Result};
 
-/// A kind comes before any other kind whose name begins its own.
+/// The unsupported kinds of objects. If one name is a prefix of another, the longer one comes first.
 const KINDS: [&str; 18] = [
     "access method",
     "assertion",

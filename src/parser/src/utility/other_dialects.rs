@@ -1,5 +1,6 @@
 //! Keeps accepting the DDL of other SQL dialects that released versions accepted, such as `CREATE TABLE t LIKE s` and
-//! `CREATE INDEX ON t (a + 1)`. A statement that PostgreSQL's grammar refuses is parsed with sqlparser, and its tree is converted.
+//! `CREATE INDEX ON t (a + 1)`. A statement that PostgreSQL's grammar refuses is parsed with sqlparser, and its tree is
+//! converted.
 
 use super::drop::column_target;
 use crate::admin::RoleSpec;

@@ -13,7 +13,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// The name of a role where CURRENT_USER and its kin are not allowed.
+    /// The name of a role, where CURRENT_USER and similar keywords are not allowed.
     fn role_name(&mut self) -> Result<String> {
         let start = self.at;
         if let RoleSpec::Named(name) = self.role_spec()? {

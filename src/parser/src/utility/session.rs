@@ -223,7 +223,7 @@ impl Cursor<'_> {
         if fields.is_none() && self.at > start {
             return Err(self.invalid_at(start, "time zone interval must be HOUR or HOUR TO MINUTE"));
         }
-        // An interval counts to the east, as a number of hours does.
+        // A positive interval is east of UTC, as a number of hours is.
         let hours = posix_offset_s(text.trim()).map(|seconds| seconds as f64 / 3_600.0);
         let hours = hours.map(|hours| if fields == Some("hour") { hours.trunc() } else { hours });
         Ok(Some(hours.map_or(text, |hours| hours.to_string())))

@@ -58,7 +58,8 @@ impl Cursor<'_> {
             if column_names.is_none() { self.clause("partition", Self::partition_by)? } else { None };
         self.clause("using", Self::table_access_method)?;
         let parameters = if self.take("without oids") { Vec::new() } else { self.with_parameters()? };
-        // PostgreSQL refuses PRESERVE ROWS for a permanent table, and a tablespace that does not exist, but released versions accept both.
+        // PostgreSQL refuses PRESERVE ROWS for a permanent table, and a tablespace that does not exist, but released versions
+        // accept both.
         self.take("on commit preserve rows");
         let on_commit = self.clause("on commit", |cursor| cursor.expect_any(&["drop", "delete rows"]))?;
         self.clause("tablespace", Self::name)?;

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 /// For each field of `to`, the position of its value in `from`. Returns `None` if the rows do not fit.
 ///
-/// Fields are matched by position, with two exceptions for types with names. A partition may have the columns of its parent in another
-/// order, so equal sets of names are matched by name. An outdated copy of a table's row type does not fit once a field has moved.
+/// Fields are matched by position, with two exceptions for types with names. A partition may have the columns of its parent in
+/// another order, so equal sets of names are matched by name. An outdated copy of a table's row type does not fit once a field
+/// has moved.
 fn sources(from: &RecordType, to: &RecordType) -> Option<Vec<usize>> {
     if from.fields.len() != to.fields.len() {
         return None;

@@ -44,7 +44,8 @@ impl Collation {
     /// The oid of the database's collation.
     pub const DEFAULT_OID: u32 = 100;
 
-    /// The built-in collation of a name. Systems spell the encoding after a locale differently, as in `en_US.UTF-8`, and all mean `utf8`.
+    /// The built-in collation of a name. Systems spell the encoding after a locale differently, as in `en_US.UTF-8`, and all mean
+    /// `utf8`.
     pub fn named(name: &str) -> Option<Collation> {
         let is_utf8 = |encoding: &str| encoding.replace('-', "").eq_ignore_ascii_case("utf8");
         match name.split_once('.') {
@@ -60,8 +61,8 @@ impl Collation {
         Collation(Arc::new(Definition { oid, name, language_tag, is_deterministic }))
     }
 
-    /// The text by which columns and plans refer to a collation. It is the name of a built-in one. For any other it has the oid and the
-    /// rules, so that it survives a rename and can be used without a catalog.
+    /// The text by which columns and plans refer to a collation. It is the name of a built-in one. For any other it has the oid
+    /// and the rules, so that it survives a rename and can be used without a catalog.
     pub fn stored_form(&self) -> String {
         match self.is_built_in() {
             true => self.0.name.clone(),

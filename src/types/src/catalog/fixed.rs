@@ -8,7 +8,8 @@ use std::sync::OnceLock;
 
 const PACKED: &[u8] = include_bytes!("../../data/catalog.tsv.zst");
 
-/// The rows of pg_type for `bm25query` and its arrays, which the dumped server does not have. Values are read and written as text is.
+/// The rows of pg_type for `bm25query` and its arrays, which the dumped server does not have. Values are read and written as text
+/// is.
 const BM25QUERY_ROWS: [&str; 2] = [
     r"15901 bm25query 11 10 -1 f b U f t , 0 0 0 15902 46 47 2414 2415 0 0 0 i x f 0 -1 0 0 \N \N \N",
     r"15902 _bm25query 11 10 -1 f b A f t , 0 6179 15901 0 750 751 2400 2401 0 0 3816 i x f 0 -1 0 0 \N \N \N",

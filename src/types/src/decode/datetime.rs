@@ -63,7 +63,8 @@ fn within_range(us: i64, text: &str) -> Result<i64> {
     if (FIRST_DAY * DAY_US..i64::MAX).contains(&us) { Ok(us) } else { Err(overflow(text)) }
 }
 
-/// Whether a character is skipped between fields. PostgreSQL skips all punctuation that cannot begin a number, and so reads `now()`.
+/// Whether a character is skipped between fields. PostgreSQL skips all punctuation that cannot begin a number, and so reads
+/// `now()`.
 pub(super) fn is_separator(character: char) -> bool {
     matches!(character, ' ' | '\t'..='\r')
         || character.is_ascii_punctuation() && !matches!(character, '+' | '-' | '.')

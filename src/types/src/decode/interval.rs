@@ -5,7 +5,8 @@ use super::number::trim;
 use arrow::datatypes::IntervalMonthDayNano;
 use quiver_base::{Error, IntervalFields, Result, SqlState};
 
-/// Reads an interval of a type with these fields. With `spreads_sign`, a leading minus applies to all fields unless another has a sign.
+/// Reads an interval of a type with these fields. With `spreads_sign`, a leading minus applies to all fields unless another has a
+/// sign.
 pub(super) fn parse_interval(
     text: &str,
     fields: Option<IntervalFields>,
@@ -44,7 +45,8 @@ fn without_punctuation(text: &str) -> String {
     previous.zip(text.chars()).map(blanked).collect()
 }
 
-/// Adds the units that the fields `first` to `last` give to the bare numbers of a text: `1 2` becomes `1 day 2 hour` for `day to hour`.
+/// Adds the units that the fields `first` to `last` give to the bare numbers of a text: `1 2` becomes `1 day 2 hour` for
+/// `day to hour`.
 pub fn with_units(text: &str, first: &str, last: &str) -> String {
     let mut words: Vec<String> = without_punctuation(text).split_whitespace().map(str::to_owned).collect();
     let is_number = |word: &String| word.parse::<f64>().is_ok();

@@ -1,5 +1,5 @@
-//! The type `jsonpath`: the syntax tree of an SQL/JSON path, its parser and its printer. A value is carried as its normalised text.
-//! The crate `functions` evaluates paths.
+//! The type `jsonpath`: the syntax tree of an SQL/JSON path, its parser and its printer. A value is carried as its normalised
+//! text. The crate `functions` evaluates paths.
 
 mod lexer;
 mod parser;

@@ -1,5 +1,5 @@
-//! Times rounded to the digits of their seconds that a type keeps: half away from zero, as PostgreSQL does. Intervals also lose the
-//! fields that are smaller than their type's last field.
+//! Times rounded to the digits of their seconds that a type keeps: half away from zero, as PostgreSQL does. Intervals also lose
+//! the fields that are smaller than their type's last field.
 
 use crate::calendar::{POSTGRES_EPOCH_US, is_instant};
 use arrow::array::{ArrayRef, AsArray};

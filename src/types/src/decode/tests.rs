@@ -1,4 +1,4 @@
-//! Malformed values give PostgreSQL's errors, and no bytes at all make a reader panic.
+//! Malformed values give PostgreSQL's errors, and no input makes a decoder panic.
 
 #![allow(clippy::unwrap_used)] // tests
 

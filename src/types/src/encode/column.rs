@@ -22,7 +22,8 @@ use std::sync::Arc;
 
 /// Names behind oids, for regclass, regproc and regnamespace values.
 pub trait ObjectNames: fmt::Debug + Send + Sync {
-    /// The name as PostgreSQL prints it (schema-qualified if it is not in the search path, quoted if needed); `None`: the number is printed.
+    /// The name as PostgreSQL prints it (schema-qualified if it is not in the search path, quoted if needed); `None`: the number
+    /// is printed.
     fn name(&self, ty: &SqlType, oid: i64) -> Option<String>;
 }
 
@@ -57,7 +58,8 @@ impl Default for OutputStyle {
 }
 
 impl OutputStyle {
-    /// This style with dates and intervals that every session reads back as the same values. A zone's abbreviation can be ambiguous.
+    /// This style with dates and intervals that every session reads back as the same values. A zone's abbreviation can be
+    /// ambiguous.
     pub fn portable(self) -> OutputStyle {
         OutputStyle { dates: DateStyle::Iso, intervals: IntervalStyle::Postgres, ..self }
     }

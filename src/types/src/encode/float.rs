@@ -1,7 +1,7 @@
 //! The text of a float: the fewest digits that read back as the same value, in PostgreSQL's notation.
 //!
-//! PostgreSQL finds the same digits with another algorithm, Ryū. A decimal that lies exactly half way to the next float (`3e10` as a float4)
-//! is printed as released versions print it, although PostgreSQL takes a longer one.
+//! PostgreSQL finds the same digits with another algorithm, Ryū. A decimal that lies exactly half way to the next float (`3e10`
+//! as a float4) is printed as released versions print it, although PostgreSQL takes a longer one.
 
 /// Appends a float4.
 pub fn put_float4(value: f32, out: &mut Vec<u8>) {
@@ -48,7 +48,8 @@ fn special(value: f64) -> Option<&'static str> {
     }
 }
 
-/// `text` has a form such as `-0.0125`, `100.0` or `1.25e-7`. The library writes no exponent wherever PostgreSQL writes none (`is_plain`).
+/// `text` has a form such as `-0.0125`, `100.0` or `1.25e-7`. The library writes no exponent wherever PostgreSQL writes none
+/// (`is_plain`).
 fn put_digits(text: &str, is_plain: bool, out: &mut Vec<u8>) {
     if is_plain {
         return out.extend_from_slice(text.strip_suffix(".0").unwrap_or(text).as_bytes());

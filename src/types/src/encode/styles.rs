@@ -123,7 +123,8 @@ fn put_verbose(parts: [i64; 3], out: &mut Vec<u8>) {
     }
 }
 
-/// The standard allows one sign, and either months or days and a time. Any other interval gets all three parts, each with its sign.
+/// The standard allows one sign, and either months or days and a time. Any other interval gets all three parts, each with its
+/// sign.
 fn put_standard(parts: [i64; 3], out: &mut Vec<u8>) {
     let [months, days, time_us] = parts.map(i64::abs);
     let is_negative = parts.iter().any(|part| *part < 0);

@@ -1,4 +1,5 @@
-//! Sets of characters: named classes as PostgreSQL has them in the C.UTF-8 locale, bracket expressions, and letters in either case.
+//! Sets of characters: named classes as PostgreSQL has them in the C.UTF-8 locale, bracket expressions, and letters in either
+//! case.
 
 use super::syntax::{BRACKETS, CLASS, COLLATING, ESCAPE, RANGE, invalid};
 use quiver_base::Result;

@@ -56,8 +56,8 @@ fn read_unusual(text: &str, start: usize, negative: bool) -> Option<Number> {
 /// The bits of an f64 that an f32 lacks.
 const EXTRA_BITS: u32 = f64::MANTISSA_DIGITS - f32::MANTISSA_DIGITS;
 
-/// Reads the usual elements of embeddings: up to 3 digits, a point, up to 23 digits, and no exponent. Returns `None` for all other
-/// numbers. No branch depends on the length of the fraction, which differs unpredictably from one element to the next.
+/// Reads the usual elements of embeddings: up to 3 digits, a point, up to 23 digits, and no exponent. Returns `None` for all
+/// other numbers. No branch depends on the length of the fraction, which differs unpredictably from one element to the next.
 #[inline]
 fn plain_decimal(bytes: &[u8], start: usize) -> Option<(usize, f32)> {
     let (mut point, mut whole) = (start, 0);
@@ -79,13 +79,14 @@ fn plain_decimal(bytes: &[u8], start: usize) -> Option<(usize, f32)> {
         return None;
     }
     let wide = (((whole * 100_000_000 + first) * 100_000_000 + second) as f64 + third as f64 * 1e-8) * 1e-16;
-    // The product is within five units of its last place. That decides the rounding unless it lies halfway between two f32 values.
+    // The product is within five units of its last place. That decides the rounding unless it lies halfway between two f32
+    // values.
     let from_halfway = (wide.to_bits() % (1 << EXTRA_BITS)).abs_diff(1 << (EXTRA_BITS - 1));
     (from_halfway > 8).then_some((point + 1 + digits, wide as f32))
 }
 
-/// The value of the digits at the start of eight characters, as if zeros followed them, and their number. There are none unless the
-/// number `goes_on` here.
+/// The value of the digits at the start of eight characters, as if zeros followed them, and their number. There are none unless
+/// the number `goes_on` here.
 #[inline(always)]
 fn leading_digits(characters: [u8; 8], goes_on: bool) -> (u64, usize) {
     const EACH_BYTE: u64 = 0x0101_0101_0101_0101;

@@ -1,4 +1,4 @@
-//! The text form and the casts, against pgvector's.
+//! Compares the text form and the casts of vectors with pgvector's.
 #![allow(clippy::unwrap_used)] // tests
 
 use super::*;

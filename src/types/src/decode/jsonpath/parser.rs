@@ -1,7 +1,7 @@
 //! Builds the tree of a path from its tokens.
 //!
-//! Operators and parentheses wait on an explicit stack, and only filters and subscripts recurse. The normalised text of a long chain of
-//! `||` has a pair of parentheses for each operand, so parentheses must not count as depth.
+//! Operators and parentheses wait on an explicit stack, and only filters and subscripts recurse. The normalised text of a long
+//! chain of `||` has a pair of parentheses for each operand, so parentheses must not count as depth.
 
 use super::lexer::{Lexer, Token};
 use super::{

@@ -1,4 +1,4 @@
-//! pgvector's types and bit strings come back from their text and binary forms, and no bytes make reading panic.
+//! pgvector's types and bit strings round-trip through their text and binary forms, and no input makes a decoder panic.
 #![allow(clippy::unwrap_used)] // tests
 
 use crate::decode::{ColumnBuilder, InputStyle};
@@ -46,7 +46,7 @@ fn from_binary(ty: &SqlType, bytes: &[u8]) -> quiver_base::Result<ArrayRef> {
     Ok(builder.finish())
 }
 
-/// Both forms of what a text stands for lead back to it.
+/// Checks that the value of a text round-trips through both forms.
 fn comes_back(ty: &SqlType, given: &str) {
     let array = from_text(ty, given).unwrap();
     let shown = text(ty, &array);
@@ -106,7 +106,7 @@ proptest! {
     #[test]
     fn no_bytes_make_reading_panic(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
         for ty in types() {
-            // What can be read comes back as it was, as there is one form of every value.
+            // Valid input round-trips unchanged, because every value has only one form.
             if let Ok(array) = from_binary(&ty, &bytes) {
                 let again = from_binary(&ty, &binary(&ty, &array)).unwrap();
                 prop_assert_eq!(again.as_ref(), array.as_ref());
