@@ -123,7 +123,7 @@ async fn copy_in(
     Ok(Outcome::Done(format!("COPY {rows}")))
 }
 
-/// The columns that are named, or all of them; none that are generated.
+/// The positions of the named columns, or of all columns. Generated columns cannot be copied.
 fn copied_columns(table: &Table, names: &[Ident]) -> Result<Vec<usize>> {
     let mut positions = target_columns(table, names)?;
     let live = live_columns(table);
@@ -160,7 +160,7 @@ fn table_query(ctx: &StatementContext<'_>, name: &ast::ObjectName, columns: &[Id
                 })
                 .collect();
         }
-        // A system relation: planned like any other, named columns and all.
+        // A system relation is planned like any other query.
         Err(error) if error.state() == SqlState::UNDEFINED_TABLE && columns.is_empty() => {
             select.projection = vec![SelectItem::Wildcard(ast::WildcardAdditionalOptions::default())];
         }

@@ -1,5 +1,5 @@
-//! INSERT, UPDATE, DELETE and MERGE: what they change is planned as a query, then written through the
-//! session's transaction.
+//! INSERT, UPDATE, DELETE and MERGE. The affected rows are planned as a query, and then written through the session's
+//! transaction.
 
 mod arbiters;
 mod assignments;

@@ -53,7 +53,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use value::Value;
 
-/// The most calls within each other. Each may block a thread.
+/// The maximum nesting depth of calls. Each level may block a thread.
 const DEPTH_MAX: usize = 100;
 
 /// How much of a thread's stack the calls around a statement may take. The statement itself needs the rest.

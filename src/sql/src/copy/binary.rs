@@ -2,17 +2,18 @@
 
 use quiver_base::{Error, Result, SqlState};
 
-/// What binary data begins with: the signature, flags, no extension.
+/// The start of binary data: the signature, the flags and an empty header extension.
 pub(super) const HEADER: [u8; 19] = *b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
 
-/// What it ends with.
+/// The end-of-data marker.
 pub(super) const TRAILER: [u8; 2] = [0xff, 0xff];
 
 pub(super) fn bad(message: impl Into<String>) -> Error {
     Error::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
-/// The length of the header; `None` if it has not come whole and more may come, which is not so after the `last` of the data.
+/// Returns the header's length, or `None` if it is incomplete. If `last` says that no more data follows, an incomplete header is
+/// an error.
 pub(super) fn header(buffer: &[u8], last: bool) -> Result<Option<usize>> {
     let known = buffer.len().min(11);
     if buffer[..known] != HEADER[..known] {
@@ -42,15 +43,15 @@ pub(super) fn header(buffer: &[u8], last: bool) -> Result<Option<usize>> {
     Ok(Some(length))
 }
 
-/// What is at the front of the data.
+/// The item at the front of the input.
 pub(super) enum Tuple {
-    /// There is none yet. If nothing more comes, the data has ended where it may: an end mark is not needed.
+    /// No tuple has started. The data may validly end here, because the end marker is optional.
     Missing,
-    /// It has come as far as into this field.
+    /// An incomplete tuple, which ends within this field.
     Partial(usize),
     /// The end mark, and its length.
     End(usize),
-    /// Where each field is (`None`: NULL), and the tuple's length.
+    /// The range of each field (`None` for NULL), and the tuple's length.
     Fields(Vec<Option<std::ops::Range<usize>>>, usize),
 }
 

@@ -7,7 +7,8 @@ use quiver_base::{Error, Result, SqlState};
 /// A field: its bytes and whether it was quoted.
 pub(super) type Field = (Vec<u8>, bool);
 
-/// Appends a value. `forced`: quoted in any case. `alone`: the only column, where `\.` and an empty line would be misread.
+/// Appends a value. `forced` always quotes it. `alone` is true for the only column, where an unquoted `\.` would read as the end
+/// marker.
 pub(super) fn write(value: &[u8], options: &Options, forced: bool, alone: bool, out: &mut Vec<u8>) {
     let special =
         |byte: &u8| *byte == options.delimiter || *byte == options.quote || matches!(*byte, b'\n' | b'\r');
@@ -27,7 +28,7 @@ pub(super) fn write(value: &[u8], options: &Options, forced: bool, alone: bool, 
     out.push(options.quote);
 }
 
-/// Reads one record off the front: its fields and how many bytes it took; `None` if its end has not come yet.
+/// Reads the first record, and returns its fields and its length in bytes. Returns `None` if it is incomplete.
 pub(super) fn record(
     buffer: &[u8],
     options: &Options,

@@ -9,7 +9,7 @@ use quiver_base::Result;
 use quiver_files::{Encoder, Output, blocking};
 use quiver_types::from_datafusion;
 
-/// Clients hold a whole message in memory.
+/// Limits the size of a CopyData message, because clients hold a whole message in memory.
 const MESSAGE_BYTES: usize = 1 << 20;
 
 type Chunks = BoxStream<'static, Result<CopyChunk>>;

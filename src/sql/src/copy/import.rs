@@ -56,15 +56,15 @@ pub(super) struct Import {
     writer: TableWriter,
     /// The live columns that may be filled.
     positions: Vec<usize>,
-    /// Whether the statement lists them, so that a file must have them all.
+    /// Whether the statement lists the columns, in which case a file must have them all.
     are_listed: bool,
     by_name: bool,
     read: ReadOptions,
-    /// The columns of files about which the client has had a notice.
+    /// The skipped file columns that the client has already had a notice about.
     skipped: HashSet<String>,
 }
 
-/// Which columns of a file fill which of the table. The three lists run in parallel.
+/// Maps a file's columns to the table's. The three lists are parallel.
 #[derive(Default)]
 struct Matched {
     sources: Vec<usize>,
@@ -72,7 +72,7 @@ struct Matched {
     types: Vec<SqlType>,
 }
 
-/// Returns the rows without their values, and those as columns of the table.
+/// Converts the values to the table's column types, and returns them separately from the emptied `rows`.
 fn convert(rows: Rows, types: &[SqlType], style: &CastStyle) -> Result<(Rows, Vec<ArrayRef>)> {
     if types.is_empty() {
         return Err(Error::new(
@@ -252,7 +252,7 @@ impl CopySink for Streamed {
     }
 }
 
-/// A file from the client whose columns are known only at its end, so that it waits on disk.
+/// A file from the client that is spooled to disk, because its columns are known only at its end.
 struct Spooled {
     import: Import,
     file: File,

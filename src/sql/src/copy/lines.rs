@@ -1,11 +1,11 @@
-//! Line ends and bytes of text data: one kind of line end in all of it, UTF-8 throughout.
+//! Validates text input: it must use one kind of line ending throughout, and be valid UTF-8.
 
 use quiver_base::{Error, Result, SqlState};
 
 /// The kind of line end that the data has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum LineEnds {
-    /// None has come.
+    /// No line ending has been seen yet.
     #[default]
     Unknown,
     Newline,
@@ -15,7 +15,8 @@ pub(super) enum LineEnds {
 }
 
 impl LineEnds {
-    /// The length of the line end that `rest` begins with; `None` if more has to come to know. `last`: nothing comes after.
+    /// Returns the length of the line ending at the start of `rest`, or `None` if more input is needed. `last` means that no more
+    /// follows.
     pub(super) fn take(&mut self, rest: &[u8], last: bool, csv: bool) -> Result<Option<usize>> {
         let (found, length) = match (rest.first(), rest.get(1)) {
             (Some(b'\n'), _) => (LineEnds::Newline, 1),
@@ -41,7 +42,8 @@ fn mixed(newline: bool, csv: bool) -> Error {
     Error::new(SqlState::BAD_COPY_FILE_FORMAT, format!("{how} {what} found in data")).with_hint(hint)
 }
 
-/// 22021 if a line is no text in UTF-8. `rest` is what has come after it, `first` whether the data begins with it.
+/// Fails with 22021 if `line` is not valid UTF-8 or contains a zero byte. `rest` is the input after it, and `first` is true for
+/// the first line.
 pub(super) fn check_encoding(line: &[u8], rest: &[u8], first: bool) -> Result<()> {
     let valid = std::str::from_utf8(line).map_or_else(|error| error.valid_up_to(), str::len);
     let at = line[..valid].iter().position(|byte| *byte == 0).unwrap_or(valid);
@@ -58,7 +60,7 @@ pub(super) fn check_encoding(line: &[u8], rest: &[u8], first: bool) -> Result<()
     })
 }
 
-/// 22021: as many bytes are shown as the first one says the character has.
+/// The invalid-encoding error (22021). It shows as many bytes as the character's first byte announces.
 pub(super) fn bad_encoding(bytes: &[u8]) -> Error {
     let length = match bytes.first() {
         Some(0xc0..=0xdf) => 2,
@@ -73,7 +75,7 @@ pub(super) fn bad_encoding(bytes: &[u8]) -> Error {
     )
 }
 
-/// The encoding that data begins in, by its byte-order mark or by where its zeros are.
+/// Guesses the encoding from a byte-order mark or from the positions of zero bytes.
 fn encoding_of(line: &[u8]) -> Option<&'static str> {
     match line {
         [0xff, 0xfe, 0, 0, ..] => Some("UTF-32LE"),

@@ -12,12 +12,12 @@ pub(super) enum Format {
     Binary,
 }
 
-/// A header line.
+/// The HEADER option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Header {
     None,
     Skip,
-    /// Must have the columns' names.
+    /// The header must match the column names.
     Match,
 }
 
@@ -40,7 +40,7 @@ impl Columns {
     }
 }
 
-/// All options.
+/// The options of a COPY in one of PostgreSQL's formats.
 #[derive(Clone, Debug)]
 pub(super) struct Options {
     pub(super) format: Format,
@@ -54,9 +54,9 @@ pub(super) struct Options {
     pub(super) force_quote: Columns,
     pub(super) force_not_null: Columns,
     pub(super) force_null: Columns,
-    /// What lines are written in, if that is not UTF-8: what the client has unless ENCODING says another.
+    /// The encoding of the lines, unless it is UTF-8. It is the client's encoding unless ENCODING names another.
     pub(super) encoding: Option<&'static Encoding>,
-    /// What the client has, if that is not UTF-8: text in binary data is in it.
+    /// The client's encoding, unless it is UTF-8. Text within binary data uses it.
     pub(super) client: Option<&'static Encoding>,
 }
 
@@ -75,7 +75,7 @@ pub(super) fn single(option: &CopyOption) -> Result<&str> {
     }
 }
 
-/// One byte, as COPY's delimiters have to be.
+/// Reads an option that must be a single byte, such as the delimiter.
 fn byte(option: &CopyOption, what: &str) -> Result<u8> {
     match single(option)?.as_bytes() {
         [byte] => Ok(*byte),
@@ -107,7 +107,7 @@ fn columns(option: &CopyOption) -> Result<Columns> {
 }
 
 impl Options {
-    /// Reads and checks the options. `to`: COPY TO. `client`: the client's encoding.
+    /// Parses and validates the options. `to` is true for COPY TO, and `client` is the client's encoding.
     pub(super) fn parse(list: &[CopyOption], to: bool, client: Option<&'static Encoding>) -> Result<Options> {
         let mut seen: Vec<&str> = Vec::new();
         let (mut format, mut header) = (Format::Text, Header::None);

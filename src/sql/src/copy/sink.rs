@@ -1,4 +1,4 @@
-//! COPY FROM in PostgreSQL's formats: bytes become columns, columns batches, batches rows of the table, as they come.
+//! COPY FROM in PostgreSQL's formats: parses the input into batches as it arrives, and writes them to the table.
 
 use super::binary::{self, Tuple};
 use super::lines::{LineEnds, bad_encoding, check_encoding};
@@ -26,20 +26,20 @@ use std::sync::Arc;
 
 /// A batch is written when its input is this large.
 pub(super) const BATCH_BYTES: usize = 4 << 20;
-/// Or when it has this many rows.
+/// A batch is also written when it has this many rows.
 pub(super) const BATCH_ROWS: usize = 16_384;
 /// The most bytes of vectors in a parcel of the vector bypass.
 const PARCEL_BYTES_MAX: usize = 32 << 20;
-/// The longest row.
+/// The maximum size of a row.
 const ROW_BYTES_MAX: usize = 1 << 30;
 
-/// As much of a line or value is shown, in characters.
+/// The maximum number of characters of a line or value that an error shows.
 const SHOWN_MAX: usize = 100;
 
-/// What of a line an error is about.
+/// The part of a line that an error refers to.
 enum Part<'a> {
     Line,
-    /// The line, shown.
+    /// The line, with its text included in the error.
     Text(&'a [u8]),
     /// A column's value.
     Value(usize, Option<&'a [u8]>),
@@ -56,9 +56,9 @@ pub(crate) struct CopyIn {
     options: Options,
     style: Arc<CastStyle>,
     buffer: BytesMut,
-    /// The beginning of a character whose end has not come.
+    /// The leading bytes of an incomplete character.
     begun: Vec<u8>,
-    /// Input lines so far, the header too.
+    /// The number of input lines so far, including the header.
     line: u64,
     /// The line of each row in the current batch.
     row_lines: Vec<u64>,
@@ -70,13 +70,13 @@ pub(crate) struct CopyIn {
     fields: Vec<Option<Vec<u8>>>,
     /// The input column and the row of each default marker in the current batch.
     markers: Vec<(usize, usize)>,
-    /// For long rows that have not come whole.
+    /// The memory reserved for a long, incomplete row.
     memory: Reservation,
     /// The input columns whose vectors a gateway may withhold.
     withheld: Vec<usize>,
 }
 
-/// What waits in the buffer without being counted against the memory limit.
+/// Up to this many buffered bytes are not charged to the memory limit.
 const UNCOUNTED_BYTES: usize = 1 << 20;
 
 impl CopyIn {
@@ -147,7 +147,7 @@ impl CopyIn {
     }
 
     fn text_line(&mut self, last: bool) -> Result<bool> {
-        // As in PostgreSQL an empty file has a header to compare: an empty one.
+        // As in PostgreSQL, HEADER MATCH treats an empty file as having an empty header.
         let is_empty = last && self.buffer.is_empty() && self.line == 0 && self.header == Header::Match;
         let found = text::line_end(&self.buffer, &mut self.ends, last);
         let found = found.map_err(|error| self.at(error, self.line + 1, &Part::Line))?;
@@ -184,7 +184,7 @@ impl CopyIn {
         let record = csv::record(&self.buffer, &self.options, &mut self.ends, last);
         let record = record.map_err(|error| match error.hint() {
             Some(_) => self.at(error, self.line + 1, &Part::Line),
-            // The field that does not end may have begun many lines before.
+            // The unterminated field may have begun many lines earlier.
             None => {
                 let inner = self.buffer.iter().filter(|byte| **byte == b'\n').count();
                 self.at(error, self.line + 1 + inner as u64, &Part::Text(&self.buffer))
@@ -246,7 +246,7 @@ impl CopyIn {
         Ok(())
     }
 
-    /// 22021 for a line that is no UTF-8: a header, too.
+    /// Fails with 22021 if a line, including a header, is not valid UTF-8.
     fn check_line(&self, line: &[u8]) -> Result<()> {
         check_encoding(line, &self.buffer, self.line == 1)
             .map_err(|error| self.at(error, self.line, &Part::Line))
@@ -325,7 +325,7 @@ impl CopyIn {
         Ok(())
     }
 
-    /// What a name stands for, as a regclass and its kin have it, or an array of names.
+    /// Resolves a name, or an array of names, for a column of an OID alias type such as regclass.
     fn oid_of(&self, index: usize, text: &str) -> Result<String> {
         let text = ScalarValue::Utf8(Some(text.to_owned()));
         let ty = &self.types[index];
@@ -380,7 +380,7 @@ impl CopyIn {
         }
     }
 
-    /// Says where in the data an error is, as PostgreSQL's CONTEXT does.
+    /// Adds the position in the data to an error, as PostgreSQL's CONTEXT does.
     fn at(&self, error: Error, line: u64, part: &Part<'_>) -> Error {
         let shown = |bytes: &[u8]| {
             let text = String::from_utf8_lossy(bytes);
@@ -530,14 +530,14 @@ impl CopySink for CopyIn {
 }
 
 impl CopyIn {
-    /// Adds bytes in another encoding to the buffer. The end of them may be half a character, unless they are the `last`.
+    /// Converts bytes to UTF-8 and appends them to the buffer. Unless `last` is set, they may end within a character.
     fn take_converted(&mut self, encoding: &Encoding, bytes: &[u8], last: bool) -> Result<()> {
         let mut all = std::mem::take(&mut self.begun);
         all.extend_from_slice(bytes);
         if !last {
             self.begun = all.split_off(encoding.whole(&all));
         }
-        // No character of any encoding has a line end in it.
+        // In no encoding does a multibyte character contain a newline byte.
         for line in all.split_inclusive(|byte| *byte == b'\n') {
             let text = encoding.decode(line).map_err(|error| {
                 let before = self.buffer.iter().filter(|byte| **byte == b'\n').count() as u64;
@@ -548,7 +548,7 @@ impl CopyIn {
         Ok(())
     }
 
-    /// Keeps memory for so many bytes that wait: they are there as they came and as the values of a row.
+    /// Reserves memory for `bytes` buffered bytes. They count twice: as input and as the values of a row.
     fn count(&mut self, bytes: usize) -> Result<()> {
         let needed = if bytes > UNCOUNTED_BYTES { 2 * bytes } else { 0 };
         match self.memory.bytes() {

@@ -1,4 +1,4 @@
-//! COPY TO: batches of a query as lines or tuples.
+//! COPY TO: encodes a query's batches as lines or binary tuples.
 
 use super::options::{Format, Header, Options};
 use super::{binary, csv, text};
@@ -16,7 +16,7 @@ use quiver_types::from_datafusion;
 use quiver_wire::recode;
 use std::sync::Arc;
 
-/// The data of a query.
+/// Encodes a query's rows as a stream of COPY data.
 pub(super) fn encode(
     batches: SendableRecordBatchStream,
     schema: SchemaRef,
@@ -24,7 +24,7 @@ pub(super) fn encode(
     style: OutputStyle,
 ) -> Result<BoxStream<'static, Result<CopyChunk>>> {
     let format = options.format;
-    // As PostgreSQL does it, and clients count on it: each message is a tuple, the first one with the header before it.
+    // Clients rely on PostgreSQL's framing: one tuple per message, with the header in front of the first.
     let mut header = match format {
         Format::Binary => Some(binary::HEADER),
         _ => None,
@@ -71,7 +71,7 @@ fn header_line(schema: &SchemaRef, options: &Options) -> Result<Bytes> {
     converted(line, options.encoding)
 }
 
-/// A line as the data is to be written.
+/// Converts a line to the output encoding.
 fn converted(mut line: Vec<u8>, encoding: Option<&'static Encoding>) -> Result<Bytes> {
     if let Some(encoding) = encoding {
         recode::value(encoding, None, &mut line, 0)?;

@@ -1,4 +1,4 @@
-//! COPY in its formats: what is read back, what is refused.
+//! Tests round trips and invalid input in each COPY format.
 
 #![allow(clippy::unwrap_used)] // tests
 

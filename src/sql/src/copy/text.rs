@@ -1,4 +1,4 @@
-//! The text format: a line a row, tabs between columns, backslashes before what would be misread.
+//! COPY's text format: one row per line, tab-separated columns, and backslash escapes for special characters.
 
 use super::lines::LineEnds;
 use quiver_base::Result;
@@ -6,7 +6,7 @@ use quiver_base::Result;
 /// A value is searched for special bytes in pieces of this size.
 const PIECE_BYTES: usize = 64;
 
-/// Appends a value as the format wants it.
+/// Appends a value, escaping special characters.
 pub(super) fn write(value: &[u8], delimiter: u8, out: &mut Vec<u8>) {
     // A test without an early exit is compiled to vector instructions.
     let may_need_escape = |byte: u8| (byte < b' ') | (byte == b'\\') | (byte == delimiter);
@@ -39,7 +39,7 @@ fn write_escaped(value: &[u8], delimiter: u8, out: &mut Vec<u8>) {
     }
 }
 
-/// Splits a line (without its end) into fields; `None` is NULL. Each field is written into `fields` again.
+/// Splits a line (without its ending) into `fields`, replacing their contents. `None` stands for NULL.
 pub(super) fn split(line: &[u8], delimiter: u8, null: &[u8], fields: &mut Vec<Option<Vec<u8>>>) {
     fields.clear();
     fields.extend(raw_fields(line, delimiter).map(|raw| (raw != null).then(|| unescape(raw))));
@@ -107,7 +107,7 @@ fn unescape(raw: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Where the first whole line ends: (its length, the length with its end). `last`: nothing comes after.
+/// Returns the length of the first complete line, without and with its ending. `last` means that no more input follows.
 pub(super) fn line_end(buffer: &[u8], ends: &mut LineEnds, last: bool) -> Result<Option<(usize, usize)>> {
     let mut from = 0;
     let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r');

@@ -1,5 +1,5 @@
-//! Which unique indexes the target of ON CONFLICT means: those over the same columns and expressions, of all rows or of those that its
-//! condition allows.
+//! Infers the arbiter indexes of ON CONFLICT: unique indexes over the target's columns and expressions, either complete or with a
+//! predicate that the target's condition satisfies.
 
 use super::target::{column_position, last_ident, qualified};
 use datafusion::logical_expr::Expr;
@@ -14,7 +14,7 @@ use quiver_pg_catalog::live_columns;
 use quiver_types::catalog::fixed;
 use quiver_types::oids::type_oid;
 
-/// What a target asks for.
+/// The keys and condition of a conflict target.
 struct Wanted {
     keys: Vec<Key>,
     condition: Option<Expr>,
@@ -33,7 +33,7 @@ enum KeyValue {
     Expression(Box<Expr>),
 }
 
-/// The key indexes that a conflict target means; none without a target.
+/// The unique indexes that match a conflict target. The list is empty without a target.
 pub(super) fn arbiters(
     binder: &Binder,
     target: &WriteTarget,

@@ -197,7 +197,7 @@ pub(super) fn bind_partial_values(
     Ok((positions, rows))
 }
 
-/// 42601 if one of the positions occurs twice.
+/// Fails with 42601 if a position occurs twice.
 pub(super) fn refuse_repeated(table: &Table, positions: impl IntoIterator<Item = usize>) -> Result<()> {
     let mut seen = vec![false; table.columns.len()];
     let Some(twice) = positions.into_iter().find(|at| std::mem::replace(&mut seen[*at], true)) else {
@@ -326,7 +326,7 @@ fn as_row(query: &ast::Query, width: usize) -> ast::Expr {
     ast::Expr::Subquery(Box::new(query_of(select)))
 }
 
-/// What SET writes into a column: the expression, or its default; refused for a column that is always generated.
+/// The value that SET writes to a column: the expression or the default. A GENERATED ALWAYS column accepts only its default.
 fn new_value(
     analyzer: &mut Analyzer<'_>,
     table: &Table,

@@ -47,7 +47,7 @@ pub(crate) struct BoundChange {
     pub finder: RowFinder,
     current_of: Option<CurrentOf>,
     places: Places,
-    /// For UPDATE: where each live column's new value is. Columns that are not set are where they were.
+    /// For UPDATE, the position of each live column's new value. For a column that is not set, it is that of the old value.
     new: Option<Vec<usize>>,
     check_options: ViewConditions,
     checks: Option<RowChecks>,
@@ -61,7 +61,7 @@ pub(crate) struct BoundChange {
     cast_params: Vec<RowExpr>,
 }
 
-/// Begins the names of the columns with the values that an UPDATE writes. No name in a statement is this long.
+/// The name prefix of the columns that hold an UPDATE's new values. It is longer than any name in a statement can be.
 const NEW_VALUE: &str = "value that the statement assigns to the column of the table at position";
 
 /// Binds an UPDATE.
@@ -338,13 +338,13 @@ impl BoundChange {
         with_place(&self.finder.plan, |_| datafusion::logical_expr::lit(0_i64))
     }
 
-    /// UPDATE, else DELETE.
+    /// True for UPDATE, false for DELETE.
     pub(crate) fn is_update(&self) -> bool {
         self.new.is_some()
     }
 
-    /// Each target row once: a join may find it several times, and the first wins. Not those that another part of the
-    /// statement has ended.
+    /// Keeps the first occurrence of each target row, which a join may find several times. Skips rows that another part of the
+    /// statement has already updated or deleted.
     fn distinct(
         &self,
         batch: RecordBatch,
@@ -352,7 +352,7 @@ impl BoundChange {
         ended: Option<&RowRefSet>,
     ) -> Result<(Vec<RowRef>, RecordBatch)> {
         let found = (0..batch.num_rows()).filter_map(|at| Some((row_at(&batch, self.places.row, at)?, at)));
-        // The rows of a view have no places to tell them apart by.
+        // A view's rows have no row IDs to deduplicate by.
         let (rows, positions): (_, Vec<_>) = found
             .filter(|(row, _)| {
                 self.table.is_view()
@@ -397,7 +397,7 @@ impl BoundChange {
         destination.change(ctx, rows, columns(&self.places.old)?, update).await
     }
 
-    /// What RETURNING is evaluated over: the plan's columns with the target's new values in place of the old.
+    /// Builds the input of RETURNING: the plan's columns, with the target's new values in place of the old.
     fn visible_rows(&self, batch: &RecordBatch, new: Vec<ArrayRef>, width: usize) -> Result<RecordBatch> {
         let mut columns: Vec<ArrayRef> = batch.columns()[..width].to_vec();
         let table_oid =

@@ -1,4 +1,4 @@
-//! NOT NULL and CHECK, over the rows about to be written.
+//! Checks NOT NULL, CHECK and other row constraints on rows that are about to be written.
 
 use super::embedded::EmbeddedColumn;
 use super::partitions::PartitionConstraint;
@@ -22,7 +22,7 @@ use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, CastStyle, from_datafusion, to_text_array};
 use std::sync::Arc;
 
-/// The expressions of an index, and which rows are in it.
+/// An index's predicate, if it has one, and its expressions.
 type IndexedRows = (Option<Arc<dyn PhysicalExpr>>, Vec<Arc<dyn PhysicalExpr>>);
 
 /// A table's row constraints, ready to evaluate.
@@ -33,20 +33,20 @@ pub(crate) struct RowChecks {
     /// The name of the table's schema.
     schema: String,
     checks: Vec<(String, Arc<dyn PhysicalExpr>)>,
-    /// Of columns of domains, by their place.
+    /// The checks of domain-typed columns, by column position.
     domains: Vec<(usize, DomainChecks)>,
     /// The places of those columns whose new values have the domain already, so that they may be the NULLs of an outer join.
     copied_domains: Vec<usize>,
-    /// Generated columns by their place.
+    /// The expressions of generated columns, by column position.
     generated: Vec<(usize, Arc<dyn PhysicalExpr>)>,
     /// The generated columns that models fill, by their place.
     embedded: Vec<(usize, EmbeddedColumn)>,
     indexes: Option<IndexChecks>,
-    /// What other indexes are over, with the conditions of those that have some rows only.
+    /// The expressions and predicates of the non-vector indexes.
     indexed: Vec<IndexedRows>,
     partition: PartitionConstraint,
     style: Arc<CastStyle>,
-    /// What row-level security demands of the rows, if it restricts the role.
+    /// The row-level security checks, if they apply to the role.
     pub(super) policies: Option<Box<RowPolicies>>,
 }
 
@@ -126,7 +126,7 @@ impl RowChecks {
         self
     }
 
-    /// Whole rows of the table, from a column each.
+    /// Builds a batch of whole rows from one array per column.
     pub(crate) fn rows(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         Ok(RecordBatch::try_new_with_options(self.rows.clone(), columns, &options)?)
@@ -152,7 +152,7 @@ impl RowChecks {
         self.rows(columns, rows.num_rows())
     }
 
-    /// The rows with their generated columns, checked.
+    /// Computes the generated columns and checks the rows.
     pub(crate) fn completed(&self, batch: RecordBatch) -> Result<RecordBatch> {
         self.completed_in_part(batch, &[])
     }
@@ -246,7 +246,7 @@ impl RowChecks {
         self.completed_in_part(parcel.filled(&batch).await?, kept)
     }
 
-    /// 23514, without the name of a constraint, for a row that lies outside the bounds of a partition.
+    /// Fails with 23514, without a constraint name, if a row lies outside the partition's bounds.
     fn check_partition(&self, batch: &RecordBatch) -> Result<()> {
         let Some(row) = self.partition.violating_row(batch)? else { return Ok(()) };
         let message = format!("new row for relation \"{}\" violates partition constraint", self.table.name);
@@ -256,7 +256,7 @@ impl RowChecks {
             .with_table(&self.schema, &self.table.name))
     }
 
-    /// Whether the values of columns of domains are of those.
+    /// Checks the values of domain-typed columns against their domains.
     pub(crate) fn check_domains(&self, batch: &RecordBatch) -> Result<()> {
         self.domains.iter().try_for_each(|(place, domain)| domain.check(batch.column(*place)))
     }
@@ -301,7 +301,7 @@ impl RowChecks {
         self.check_indexes(batch)
     }
 
-    /// What an indexed expression fails with on a row that is to be in its index.
+    /// Evaluates the index expressions over the rows that each index covers, to raise any errors.
     pub(crate) fn check_indexes(&self, batch: &RecordBatch) -> Result<()> {
         for (condition, values) in &self.indexed {
             let rows = match condition {
@@ -346,7 +346,7 @@ pub(super) fn value_text(array: &ArrayRef, ty: &SqlType, style: &CastStyle) -> S
     }
 }
 
-/// As long as PostgreSQL shows a value in an error.
+/// Truncates a value to the length that PostgreSQL shows in an error.
 fn shortened(text: &str) -> String {
     match text.char_indices().nth(64) {
         Some((at, _)) => format!("{}...", &text[..at]),
@@ -354,7 +354,7 @@ fn shortened(text: &str) -> String {
     }
 }
 
-/// A condition over a row of the table, from the text that the catalog keeps.
+/// Compiles an expression over a table row from its text in the catalog.
 pub(super) fn row_condition(binder: &Binder, table: &Arc<Table>, sql: &str) -> Result<Arc<dyn PhysicalExpr>> {
     let (expr, schema) = row_expression(binder, table, sql)?;
     binder.engine.bind_expr(&binder.state, expr, &schema)

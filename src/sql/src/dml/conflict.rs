@@ -1,4 +1,4 @@
-//! ON CONFLICT: which keys, and what happens to rows that are there already.
+//! Binds and runs ON CONFLICT DO NOTHING and DO UPDATE.
 
 use super::arbiters::arbiters;
 use super::assignments::{Assignments, bind_assignments};
@@ -38,7 +38,7 @@ pub(super) struct BoundConflict {
 
 #[derive(Debug)]
 struct BoundUpdate {
-    /// (position among live columns, new value)
+    /// Each assigned column's position among the live columns, and its new value.
     assignments: Vec<(usize, RowExpr)>,
     shared: SharedValues,
     condition: Option<RowExpr>,
@@ -153,7 +153,7 @@ pub(super) fn bind_conflict(
     Ok(BoundConflict { keys, update })
 }
 
-/// The existing row under the table's name, the proposed one under `excluded`.
+/// The schema of the existing row under the table's alias, followed by the proposed row under `excluded`.
 fn both_rows(table: &Table, alias: &str) -> Result<DFSchemaRef> {
     let mut fields = Vec::new();
     for qualifier in [alias, "excluded"] {

@@ -4,7 +4,7 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{ConstraintKind, Database};
 
-/// Sets the mode of the named constraints, or of all if none is named. Those that become immediate are checked at once.
+/// Sets the mode of the named constraints, or of all if none is named. Those that become immediate are checked now.
 pub(crate) async fn set_constraints(
     ctx: &mut StatementContext<'_>,
     names: &[(Option<String>, String)],

@@ -1,4 +1,4 @@
-//! Values of columns that a statement does not give.
+//! Computes default values for the columns that a statement omits.
 
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::Schema;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 enum Source {
     Null,
-    /// serial and identity.
+    /// The sequence of a serial or identity column.
     Sequence(TableId),
     Expression(Arc<dyn PhysicalExpr>),
 }
@@ -94,7 +94,7 @@ fn compiled(binder: &Binder, column: &Column, default: &str) -> Result<Source> {
 pub(crate) struct DefaultValues<'a> {
     /// The node.
     pub cluster: &'a Arc<Cluster>,
-    /// Who is asking: remembers what nextval gave.
+    /// The session, which records the values that nextval returned.
     pub session: &'a quiver_backends::SessionInfo,
 }
 

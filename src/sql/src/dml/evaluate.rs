@@ -1,5 +1,5 @@
-//! Values of expressions over rows in memory. One that holds a subquery runs as a cached query over these rows. The others are evaluated as they are,
-//! and made ready for that once if they hold no parameter.
+//! Evaluates expressions over rows in memory. An expression with a subquery runs as a cached query over those rows. Others are
+//! evaluated directly, and compiled only once if they have no parameters.
 
 use crate::conform::joined;
 use crate::over_params::OverParams;
@@ -22,10 +22,10 @@ use quiver_types::from_datafusion;
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-/// Numbers the rows: a join may give them in another order.
+/// The column that numbers the rows, because a join may reorder them.
 const ROW: &str = "__quiver_position";
 
-/// What a run of a statement gives its expressions.
+/// The inputs that one execution of a statement provides to its expressions.
 #[derive(Clone, Copy)]
 pub(super) struct Run<'a> {
     pub(super) binder: &'a LateBinder,
@@ -38,7 +38,7 @@ pub(super) struct Run<'a> {
 pub(super) struct RowExpr {
     expr: Expr,
     has_subquery: bool,
-    /// It is the same in every run.
+    /// Whether the expression is the same in every execution.
     is_fixed: bool,
     ready: OnceLock<Arc<dyn PhysicalExpr>>,
     /// Its form for any parameters, if it is evaluated without a row.
@@ -114,7 +114,7 @@ impl RowExpr {
         matches!(self.expr, Expr::Column(_))
     }
 
-    /// The expression with the run's parameters, to be evaluated over rows that `schema` describes. Not for one with a subquery.
+    /// Compiles the expression with this execution's parameters, for rows of `schema`. It must not contain a subquery.
     pub(super) fn ready(&self, run: Run<'_>, schema: &DFSchemaRef) -> Result<Arc<dyn PhysicalExpr>> {
         if let Some(ready) = self.ready.get() {
             return Ok(ready.clone());
@@ -125,7 +125,7 @@ impl RowExpr {
             expr => binder.engine.bind_expr(&binder.state, expr, schema)?,
         };
         if self.is_fixed {
-            // Another run that came first has made the same.
+            // If another execution set it first, the value is the same.
             let _ = self.ready.set(ready.clone());
         }
         Ok(ready)
@@ -198,7 +198,7 @@ fn with_shared_subqueries(expr: Expr) -> Expr {
     expr.clone().transform_up(share).map_or(expr, |shared| shared.data)
 }
 
-/// One array for each expression, as long as `rows`, which `schema` describes.
+/// Evaluates each expression over `rows`, whose schema is `schema`, and returns one array per expression.
 pub(super) async fn evaluate_over(
     run: Run<'_>,
     exprs: impl Iterator<Item = &RowExpr> + Clone,

@@ -186,7 +186,7 @@ pub(crate) async fn locked_rows(
     }
 }
 
-/// The place of a row, from the columns that hold shards and row ids. `None` where an outer join has no row.
+/// Reads a row reference from the shard and row ID columns. Returns `None` where an outer join has no row.
 pub(crate) fn row_at(batch: &RecordBatch, columns: [usize; 2], position: usize) -> Option<RowRef> {
     let [shards, rows] = columns.map(|at| batch.column(at).as_primitive::<Int64Type>());
     rows.is_valid(position).then(|| RowRef {
@@ -234,7 +234,7 @@ pub(super) fn all_columns(plan: &LogicalPlan) -> Vec<Expr> {
         .collect()
 }
 
-/// A column as the table stores it.
+/// Casts values to the Arrow type that the table stores.
 pub(super) fn as_type(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     let ty = ty.arrow_type();
     if *values.data_type() == ty { Ok(values.clone()) } else { Ok(arrow::compute::cast(values, &ty)?) }

@@ -1,4 +1,4 @@
-//! INSERT: rows from VALUES or a query, defaults for what they leave out, checks, keys.
+//! Binds and runs INSERT, with rows from VALUES or from a query.
 
 mod batched;
 mod placeholders;
@@ -43,7 +43,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use writer::Writer;
 
-/// Rows of VALUES that are written at once.
+/// The number of VALUES rows that are written in one batch.
 const VALUES_BATCH_ROWS: usize = 8192;
 
 /// A bound INSERT.
@@ -308,7 +308,7 @@ fn bind_source(
         return Ok(Source::Values(rows));
     }
     let live = live_columns(table);
-    // As PostgreSQL has it, not through DISTINCT and UNION.
+    // As in PostgreSQL, this does not reach through DISTINCT or UNION.
     let mut body = query.body.as_ref();
     while let SetExpr::Query(inner) = body {
         body = &inner.body;
@@ -420,7 +420,7 @@ fn check_identity(
     Ok(overridden)
 }
 
-/// Whether a column takes the value that an INSERT gives it, or else its default; 428C9 if it must not be given one.
+/// Whether a column takes the INSERT's value instead of its default. Fails with 428C9 if it must not be given a value.
 pub(super) fn takes_value(column: &Column, overriding: Option<Overriding>) -> Result<bool> {
     let refused = |kind: &str| {
         Error::new(
@@ -569,7 +569,7 @@ pub(super) fn batch_of(table: &Table, columns: Vec<ArrayRef>, rows: usize) -> Re
     Ok(RecordBatch::try_new_with_options(row_schema(table), columns, &options)?)
 }
 
-/// Some rows of a batch.
+/// Selects the rows at these positions.
 pub(crate) fn take_rows(batch: &RecordBatch, rows: &[usize]) -> Result<RecordBatch> {
     if rows.iter().copied().eq(0..batch.num_rows()) {
         return Ok(batch.clone());

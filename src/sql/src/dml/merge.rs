@@ -174,7 +174,7 @@ fn check_clauses(merge: &ast::Merge) -> Result<()> {
     Ok(())
 }
 
-/// `None` for DO NOTHING.
+/// Binds the action of a WHEN clause. Returns `None` for DO NOTHING.
 fn bind_action(
     analyzer: &mut Analyzer<'_>,
     target: &WriteTarget,

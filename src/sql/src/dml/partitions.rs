@@ -1,7 +1,7 @@
 //! Writes to a partitioned table: each row goes to the leaf partition of its key, and moves if an UPDATE changes that key.
 //!
-//! The statement first does for the named table what it does for any other: defaults, domains, policies, and the foreign keys that refer to
-//! that table. The leaf then applies its own constraints. Partitions are locked and compiled only when a row reaches them.
+//! The statement first treats the named table like any other: it applies defaults, domains, policies and the foreign keys that
+//! refer to that table. The leaf then applies its own constraints. A partition is locked and compiled only when a row reaches it.
 
 mod bounds;
 mod leaf;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 /// A statement keeps at most this many compiled partitions of each kind for its later executions.
 const COMPILED_MAX: usize = 2_048;
 
-/// What has been compiled for some tables, with the definitions that it was compiled from.
+/// Compiled state by table, with the definition that it was compiled from.
 type Compiled<T> = Mutex<HashMap<TableId, (Arc<Table>, Arc<T>)>>;
 
 /// Routes the rows of the statements on one partitioned table.
@@ -142,7 +142,7 @@ fn compiled<T>(
 }
 
 impl Router {
-    /// `None` unless the table is partitioned.
+    /// Creates a router, or returns `None` if the table is not partitioned.
     pub(crate) fn of(table: &Arc<Table>) -> Option<Router> {
         table.is_partitioned().then(|| Router {
             table: table.clone(),
@@ -173,7 +173,8 @@ impl Router {
         compiled(&self.leaves, table, || Leaf::new(&Binder::new(ctx, &[]), &self.table, table))
     }
 
-    /// The locked leaf partitions to which rows belong, each with the ascending positions of its rows; 23514 if a row belongs to none.
+    /// Routes rows to their leaf partitions and locks those. Returns each leaf with the ascending positions of its rows, or fails
+    /// with 23514 if a row has no partition.
     pub(super) async fn route(
         &self,
         ctx: &mut StatementContext<'_>,

@@ -221,7 +221,8 @@ impl RowChecks {
         self.policies.as_ref().is_some_and(|policies| policies.reads_table)
     }
 
-    /// Checks whole rows against the policies; 42501. Generated columns need not have their values yet.
+    /// Checks whole rows against the policies, and fails with 42501 on a violation. Generated columns need not have their values
+    /// yet.
     pub(super) async fn check_policies(
         &self,
         binder: &LateBinder,

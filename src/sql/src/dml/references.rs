@@ -42,7 +42,7 @@ struct OwnKey {
     table: Arc<Table>,
     constraint: Constraint,
     key: ForeignKey,
-    /// What it refers to.
+    /// The referenced table.
     parent: Arc<Table>,
     /// The positions of the key's columns among the table's live columns.
     places: Vec<usize>,
@@ -54,7 +54,7 @@ struct OwnKey {
 #[derive(Debug)]
 struct Referring {
     referrer: Referrer,
-    /// The table's columns that it refers to, among the live ones.
+    /// The positions of the referenced columns among the table's live columns.
     places: Vec<usize>,
 }
 
@@ -85,7 +85,7 @@ fn some_of(arrays: &[ArrayRef], rows: &BooleanArray) -> Result<Vec<ArrayRef>> {
 }
 
 impl References {
-    /// What is to be looked after when rows of the table are written.
+    /// Collects the foreign keys to enforce when rows of the table are written.
     pub(crate) fn of(database: &Database, table: &Arc<Table>) -> Result<References> {
         References::below(database, table, None)
     }
@@ -137,12 +137,12 @@ impl References {
         self
     }
 
-    /// Whether there is nothing to look after.
+    /// Whether there is no foreign key to enforce.
     pub(crate) fn is_empty(&self) -> bool {
         self.own.is_empty() && self.others.is_empty()
     }
 
-    /// Rows have been written, in place of `old` ones if they were updated: they need what they refer to.
+    /// Checks that the keys which `new` rows reference exist. For an update, `old` holds the previous versions.
     pub(crate) async fn written(
         &self,
         ctx: &mut StatementContext<'_>,
@@ -169,7 +169,7 @@ impl References {
         Ok(())
     }
 
-    /// Rows are about to be ended, or to become `new` ones: others may refer to them.
+    /// Called before rows are deleted, or updated to `new`, to handle the foreign keys that may reference them.
     pub(crate) fn ending(
         &self,
         ctx: &mut StatementContext<'_>,
@@ -212,7 +212,7 @@ pub(crate) async fn look_up_deferred_keys(ctx: &mut StatementContext<'_>) -> Res
     Ok(())
 }
 
-/// Whether the session loads what was checked elsewhere.
+/// Whether `session_replication_role` is `replica`, which means that the session loads rows that were checked elsewhere.
 pub(super) fn is_replica(ctx: &StatementContext<'_>) -> bool {
     ctx.settings.with("session_replication_role", |role| role == "replica")
 }
@@ -253,7 +253,8 @@ impl OwnKey {
         push(ctx, self.referrer(), Change::Missing(missing), deferred)
     }
 
-    /// Which rows refer to something: those without NULLs. MATCH FULL allows no others but those that are all NULL.
+    /// Marks the rows whose key has no NULL, and so references a parent row. With MATCH FULL, any other key must be entirely
+    /// NULL.
     fn referring(&self, values: &[ArrayRef]) -> Result<BooleanArray> {
         let whole = none_null(values)?;
         if self.key.match_full && whole.true_count() < whole.len() {

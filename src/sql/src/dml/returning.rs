@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// A RETURNING clause over rows of a known schema.
 #[derive(Debug)]
 pub(crate) struct Returning {
-    /// What the client is told.
+    /// The result columns, as described to the client.
     pub schema: SchemaRef,
     exprs: Vec<RowExpr>,
     /// The columns that it is evaluated over.

@@ -11,7 +11,7 @@ use quiver_catalog::{Table, TriggerEvent};
 use quiver_cluster::{ConflictMode, InsertOutcome, RowRef};
 use std::sync::Arc;
 
-/// The place of a row that an INSTEAD OF trigger has dealt with.
+/// The placeholder reference for a row that an INSTEAD OF trigger has handled.
 const NOWHERE: RowRef = RowRef { shard: ShardId(0), row: RowId(0) };
 
 /// Inserts rows that have passed their checks.

@@ -85,7 +85,7 @@ pub(crate) fn target_columns(table: &Table, names: &[Ident]) -> Result<Vec<usize
     Ok(positions)
 }
 
-/// The position of a live column; 42703.
+/// Returns the position of a live column, or fails with 42703.
 pub(crate) fn column_position(table: &Table, name: &str) -> Result<usize> {
     live_columns(table).iter().position(|column| quiver_parser::cut(&column.name) == name).ok_or_else(|| {
         Error::new(

@@ -1,4 +1,4 @@
-//! Decides which triggers a write fires, and when: BEFORE triggers at once, and AFTER triggers at the end of the statement.
+//! Decides which triggers a write fires, and when: BEFORE triggers immediately, and AFTER triggers at the end of the statement.
 
 mod call;
 mod queue;
@@ -247,7 +247,8 @@ impl BeforeRows {
         Ok((reordered(&returned, leaf, named)?, left))
     }
 
-    /// How many of some rows go through the triggers before they are written: all of them if nobody can tell the difference, or else one.
+    /// The number of rows that pass through the triggers before being written: all of them if batching is unobservable, and
+    /// otherwise one.
     pub(super) fn group_size(&self, ctx: &StatementContext<'_>, rows: usize) -> usize {
         if rows < 2 || self.by_partition {
             return 1;

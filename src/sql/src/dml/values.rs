@@ -73,11 +73,11 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
     if is_default(expr) {
         return Some(Cell::Default);
     }
-    // Names of tables and the like are looked up.
+    // Values of OID alias types such as regclass need a catalog lookup.
     if shows_name(ty) {
         return None;
     }
-    // A cell's text is read by the settings of each run.
+    // A text cell would be parsed with each execution's settings instead of the literal's own.
     if is_time(ty) && binder.literal_style.is_some() {
         return None;
     }
@@ -99,7 +99,8 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
             }
             _ => None,
         },
-        // '[1,2,3]'::vector, $1::vector and the like, where the cast is to the column's own type. A domain has more to say than its type.
+        // A cast to the column's own type, such as '[1,2,3]'::vector or $1::vector. A cast to a domain is excluded because it
+        // adds constraints.
         ast::Expr::Cast { expr, data_type, .. }
             if !has_fields(data_type) && ty.interval_fields().is_none() =>
         {
@@ -144,12 +145,12 @@ fn param(binder: &Binder, id: &str, ty: &SqlType) -> Option<Cell> {
 
 /// Number literals that the column's input function reads as an assignment would.
 fn number(text: &str, ty: &SqlType) -> Option<Cell> {
-    // There is one zero, but among texts of floats.
+    // A numeric literal has no negative zero, but the text input of a float does.
     let is_zero = text.bytes().all(|byte| b"-0.".contains(&byte));
     let text = text.strip_prefix('-').filter(|_| is_zero).unwrap_or(text);
     let integer = text.bytes().all(|b| b.is_ascii_digit() || b == b'-');
     let plain = match ty {
-        // One that is too large is refused in other words than a text.
+        // An out-of-range literal must get the assignment's error message, which differs from that of text input.
         SqlType::Int2 => text.parse::<i16>().is_ok(),
         SqlType::Int4 => text.parse::<i32>().is_ok(),
         SqlType::Int8 => text.parse::<i64>().is_ok(),
@@ -160,7 +161,7 @@ fn number(text: &str, ty: &SqlType) -> Option<Cell> {
     plain.then(|| Cell::Text(text.to_owned()))
 }
 
-/// What turns cells into a column.
+/// The context for evaluating cells into a column.
 pub(super) struct Evaluation<'a> {
     pub(super) run: Run<'a>,
     pub(super) defaults: &'a Defaults,
@@ -168,7 +169,7 @@ pub(super) struct Evaluation<'a> {
 }
 
 impl Evaluation<'_> {
-    /// A column of cells; `position` is the column's among the live ones.
+    /// Evaluates cells into an array. `position` is the column's position among the live columns.
     pub(super) async fn column<'c>(
         &self,
         cells: impl Iterator<Item = &'c Cell>,

@@ -44,7 +44,7 @@ impl<'a> Frame<'a> {
         })
     }
 
-    /// Runs a block that has handlers. All that it did before an error is undone, apart from its assignments.
+    /// Runs a block that has exception handlers. An error undoes all of the block's work except its assignments.
     async fn guarded(&mut self, block: &'a Block) -> Result<Flow<'a>> {
         self.end_batch().await?;
         let (savepoint, pending, depth) =
@@ -295,7 +295,7 @@ impl<'a> Frame<'a> {
     #[inline]
     fn begin_turn(&mut self, steps: &'a [Step]) -> ControlFlow<Flow<'a>, usize> {
         self.turns = self.turns.wrapping_add(1);
-        // `steps` checks for a cancel and yields the thread, so even a native loop takes that way now and then.
+        // `steps` checks for a cancel and yields the thread, so even a native loop goes through it periodically.
         if self.turns == 0 { ControlFlow::Continue(0) } else { self.native_steps(steps) }
     }
 

@@ -13,7 +13,7 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_parser::plpgsql::{Count, Movement, Query, Slot, Target};
 use quiver_types::from_datafusion;
 
-/// What a cursor takes beside its rows.
+/// The memory charged for a cursor in addition to its rows.
 const CURSOR_BYTES: usize = 1 << 10;
 
 /// How many rows a FOR loop over a query locks at its start, and at a time later on. The numbers are PostgreSQL's.

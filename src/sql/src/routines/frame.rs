@@ -89,7 +89,7 @@ impl Declared {
     }
 }
 
-/// What the calls of a routine share.
+/// The compiled state that all calls of a routine share.
 pub(super) struct Compiled {
     /// The analysed form of each fragment that has run.
     pub statements: Vec<Option<Arc<Prepared>>>,
@@ -101,7 +101,7 @@ pub(super) struct Compiled {
     pub joined: Vec<Joined>,
     pub costs: Costs,
     pub executed: KeptStatements,
-    /// The Arrow type of what a call gives.
+    /// The Arrow type of a call's result.
     pub value_type: DataType,
     /// The type of each variable, once its declaration has run. A `record` has none, and takes the type of each value.
     declared: Vec<Option<Declared>>,
@@ -186,7 +186,7 @@ pub(super) struct Frame<'a> {
     pub row_count: usize,
     /// The error that the current handler deals with.
     pub error: Option<Error>,
-    /// The number of turns of all loops, modulo 256.
+    /// The number of iterations of all loops, modulo 256.
     pub turns: u8,
     /// Whether a loop over the rows of a statement that writes is running.
     pub is_in_writing_loop: bool,
@@ -295,7 +295,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// The line of an error's context that stands for this call.
+    /// The line that describes this call in an error's context.
     pub(super) fn whereabouts(&self) -> String {
         self.call_stack().next().unwrap_or_default()
     }

@@ -39,7 +39,7 @@ pub(super) fn is_caught(conditions: &[String], error: &Error) -> Result<bool> {
     Ok(false)
 }
 
-/// The text of a RAISE between its placeholders; 42601 unless it has a value for each. `%%` is a percent sign.
+/// Splits the format of a RAISE at its placeholders, and fails with 42601 unless each has a value. `%%` is a percent sign.
 pub(super) fn pieces(raise: &Raise) -> Result<Vec<String>> {
     let (mut pieces, mut last) = (Vec::new(), String::new());
     let mut characters = raise.format.iter().flat_map(|it| it.chars()).peekable();

@@ -1,5 +1,5 @@
-//! Runs the SQL statements and expressions of a body. Each is analysed once, with the variables that it names as parameters, and then goes
-//! the way of a prepared statement, including its privileges and policies.
+//! Runs the SQL statements and expressions of a body. Each is analysed once, with the variables that it names as parameters, and
+//! then runs like a prepared statement, including its privilege and policy checks.
 
 use super::cell::Cell;
 use super::frame::Frame;
@@ -173,7 +173,7 @@ impl Wanted {
     }
 }
 
-/// The rows of a statement, as far as they were wanted.
+/// The rows of a statement, up to the number that the caller requested.
 pub(super) struct ResultRows {
     pub ty: Arc<SqlType>,
     pub held: RowStore,

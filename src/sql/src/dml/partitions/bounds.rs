@@ -47,7 +47,7 @@ impl PartitionKeys {
     }
 }
 
-/// 23514 for a row of `keys` that belongs to no partition of a table.
+/// The error for a row of `keys` that belongs to no partition of the table (23514).
 pub(super) fn no_partition(
     database: &Database,
     table: &Table,

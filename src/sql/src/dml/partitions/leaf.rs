@@ -71,7 +71,7 @@ impl Leaf {
         Ok(RecordBatch::try_new_with_options(self.named_schema.clone(), columns, &options)?)
     }
 
-    /// The foreign keys that the statement does not already look after through the named table.
+    /// The foreign keys that the statement does not already enforce through the named table.
     fn references(&self, ctx: &StatementContext<'_>) -> Result<References> {
         References::below(&ctx.txn.database(), &self.table, Some(self.named.id))
     }
@@ -86,7 +86,7 @@ impl Leaf {
         self.in_named_order(&self.checks.completed_in_part(self.in_own_order(rows)?, &self.plain)?)
     }
 
-    /// The partition's indexes that belong to some of the named table.
+    /// The partition's indexes that correspond to the given indexes of the named table.
     pub(in crate::dml) fn indexes(
         &self,
         ctx: &StatementContext<'_>,

@@ -1,4 +1,4 @@
-//! Keys of foreign keys as arrays: in the types of either table, in the order of an index, as text, and rows by them.
+//! Operations on foreign key values held as arrays: type conversion, index order, formatting and lookup.
 
 use arrow::array::{Array, ArrayRef, BooleanArray, StringArray, make_comparator, new_null_array};
 use arrow::compute::kernels::cmp::distinct;
@@ -16,7 +16,7 @@ fn column_type(table: &Table, column: ColumnId) -> Result<SqlType> {
     found.map(|column| column.ty.clone()).ok_or_else(|| Error::internal("a key over no column"))
 }
 
-/// Keys of one table's types in those of another's, column by column. What has no equal there is NULL.
+/// Converts keys from one table's column types to another's. A value with no equal in the target type becomes NULL.
 pub(super) fn converted(
     from: &Table,
     columns: &[ColumnId],
@@ -53,7 +53,7 @@ fn unequal(one: &ArrayRef, other: &ArrayRef) -> Result<BooleanArray> {
     Ok((0..one.len()).map(|at| Some(compare(at, at).is_ne())).collect())
 }
 
-/// A text whose blanks at the end mean nothing.
+/// Whether trailing spaces are insignificant in this type.
 fn is_padded(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Bpchar(_))
 }
@@ -69,7 +69,7 @@ fn cast_or_null(array: &ArrayRef, from: &SqlType, to: &SqlType, style: &CastStyl
     Ok(concat(&each.collect::<Vec<_>>().iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
 }
 
-/// New keys of a parent as the columns that refer to them take them over: an error for what does not fit.
+/// Casts a parent's new keys for assignment to the referencing columns. A value that does not fit is an error.
 pub(super) fn assigned(
     from: &Table,
     columns: &[ColumnId],
@@ -85,7 +85,7 @@ pub(super) fn assigned(
     keys.iter().zip(columns).zip(others).map(assign).collect()
 }
 
-/// Values of the referenced columns in the order that the index has them in.
+/// Reorders the values of the referenced columns to match the index's column order.
 pub(super) fn in_order(parent: &Table, key: &ForeignKey, values: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
     let index = parent.indexes.iter().find(|index| index.id == key.index);
     let index = index.ok_or_else(|| Error::internal("a foreign key without its index"))?;
@@ -127,7 +127,7 @@ pub(super) fn differing(one: &[ArrayRef], other: &[ArrayRef]) -> Result<BooleanA
     let mut differ = BooleanArray::from(vec![false; one.first().map_or(0, |array| array.len())]);
     for (a, b) in one.iter().zip(other) {
         let column = match a.data_type().is_nested() {
-            // Seldom in a key: to look once more costs little.
+            // Nested types are rare in keys, so treat them as changed: an extra check costs little.
             true => BooleanArray::from(vec![true; a.len()]),
             false => distinct(a, b)?,
         };
@@ -136,7 +136,7 @@ pub(super) fn differing(one: &[ArrayRef], other: &[ArrayRef]) -> Result<BooleanA
     Ok(differ)
 }
 
-/// `(a, b)=(1, x)`.
+/// Formats a key as `(a, b)=(1, x)`.
 pub(super) fn shown(
     table: &Table,
     columns: &[ColumnId],
@@ -160,11 +160,11 @@ pub(super) fn shown(
     format!("({})=({})", names.join(", "), values.join(", "))
 }
 
-/// Keys by their values.
+/// Maps encoded key values to their positions.
 pub(super) struct KeySet(HashMap<Vec<u8>, usize>);
 
 impl KeySet {
-    /// Of keys, one array a column. Of equal ones the first counts.
+    /// Builds the set from one array per key column. Among equal keys, the first wins.
     pub(super) fn new(keys: &[ArrayRef]) -> Result<KeySet> {
         let encoder = KeyEncoder::new(keys)?;
         let rows = keys.first().map_or(0, |array| array.len());
@@ -178,7 +178,7 @@ impl KeySet {
         Ok(KeySet(places))
     }
 
-    /// For each row the key that it has.
+    /// For each row, the position of its key in the set, if present.
     pub(super) fn find(&self, values: &[ArrayRef]) -> Result<Vec<Option<usize>>> {
         let encoder = KeyEncoder::new(values)?;
         let mut key = Vec::new();

@@ -1,5 +1,5 @@
-//! What is done at the end of a statement, or of the transaction: rows that refer to what is gone are found, by an index if there is one, and
-//! refused, deleted or changed, as their foreign key says.
+//! Runs foreign key checks and actions at the end of a statement or transaction. Rows that reference a removed key are found,
+//! through an index if there is one, and then cause an error or are deleted or updated, as their foreign key specifies.
 
 use super::keys::{assigned, converted, in_order, shown};
 use super::lookup::Lookup;
@@ -27,10 +27,10 @@ use quiver_settings::NestedSettings;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Does all that is due at the end of a statement, and what follows from it.
+/// Runs the checks, actions and triggers that are due at the end of a statement, including those that they cause.
 pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
-    // What an action leads to waits for all that was due before it: a row may be reached in several ways, of which only one deletes it.
-    // Only the events of one write are merged, since a later one may have changed the same rows again.
+    // Events that an action causes wait for all earlier events, because a row may be reached along several paths of which only
+    // one deletes it. Only the events of one write are merged, since a later write may have changed the same rows again.
     let mut due: VecDeque<_> = due_events(ctx).into_iter().collect();
     while let Some(mut of_write) = due.pop_front() {
         triggers::before_foreign_keys(ctx).await?;
@@ -51,7 +51,7 @@ fn due_events(ctx: &mut StatementContext<'_>) -> Option<VecDeque<Event>> {
     Some(VecDeque::from(ctx.pending.take_statement())).filter(|events| !events.is_empty())
 }
 
-/// Does all that is deferred to the end of the transaction, and what follows from it.
+/// Runs everything that was deferred to the end of the transaction, including the work that this causes.
 pub(crate) async fn settle_transaction(ctx: &mut StatementContext<'_>) -> Result<()> {
     ctx.pending.modes().set_all(false);
     ctx.pending.call_in(|_| true);
@@ -59,11 +59,11 @@ pub(crate) async fn settle_transaction(ctx: &mut StatementContext<'_>) -> Result
     settle(ctx).await
 }
 
-/// A foreign key that something happened to.
+/// The foreign key that an event concerns.
 #[derive(Clone)]
 struct Subject {
     referrer: Referrer,
-    /// The table whose rows refer.
+    /// The referencing table.
     table: Arc<Table>,
     constraint: Constraint,
     key: ForeignKey,
@@ -71,7 +71,7 @@ struct Subject {
 }
 
 impl Subject {
-    /// `None` if it has been dropped since.
+    /// Looks up the foreign key, or returns `None` if it has been dropped.
     fn find(ctx: &StatementContext<'_>, referrer: Referrer) -> Option<Subject> {
         let database = ctx.txn.database();
         let (table, key) = find(&database, &referrer)?;
@@ -105,7 +105,7 @@ async fn act(ctx: &mut StatementContext<'_>, event: Event) -> Result<()> {
         ReferentialAction::Restrict => subject.refuse_referring(ctx, &keys).await,
         ReferentialAction::SetDefault => {
             subject.clone().change_as_owner(ctx, &keys, to.as_deref(), action).await?;
-            // The default may be what has gone.
+            // The default value may be the key that was removed.
             subject.refuse_dangling(ctx, &keys).await
         }
         action => subject.change_as_owner(ctx, &keys, to.as_deref(), action).await,
@@ -113,7 +113,7 @@ async fn act(ctx: &mut StatementContext<'_>, event: Event) -> Result<()> {
 }
 
 impl Subject {
-    /// Keys that were not there when rows were written: they have come since, or the rows have gone.
+    /// Rechecks keys that were missing when rows were written. Each must exist by now, unless its referencing rows are gone.
     async fn check_missing(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<()> {
         let database = ctx.txn.database();
         let references = References::of(&database, &self.table)?;
@@ -129,7 +129,7 @@ impl Subject {
         }
     }
 
-    /// 23503 if any row refers to one of the parent's `keys` that no other row of the parent has.
+    /// Fails with 23503 if a row references one of `keys` that the parent no longer has.
     async fn refuse_dangling(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<()> {
         let ordered = in_order(&self.parent, &self.key, keys)?;
         let found = ctx.txn.has_keys(&self.parent, self.key.index, &ordered).await?;
@@ -137,7 +137,7 @@ impl Subject {
         self.refuse_referring(ctx, &some_of(keys, &gone)?).await
     }
 
-    /// Keys of the parent, as its rows had them: 23503 if any row refers to one.
+    /// Fails with 23503 if a row references one of these former keys of the parent.
     async fn refuse_referring(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<()> {
         let (own, places) = self.in_own_types(ctx, keys)?;
         let referring = self.referring(&own, true)?;
@@ -165,7 +165,8 @@ impl Subject {
             .with_constraint(&self.constraint.name))
     }
 
-    /// Keys of the parent in the types of the columns that refer to them, and which of them each is: some have no equal there.
+    /// Converts parent keys to the types of the referencing columns. Also returns their positions in `keys`, because some may
+    /// have no equal in those types.
     fn in_own_types(
         &self,
         ctx: &StatementContext<'_>,
@@ -187,8 +188,8 @@ impl Subject {
         )
     }
 
-    /// Runs an action as the owner of the referring table. That role has chosen the table's triggers, checks and defaults, and must not
-    /// gain the privileges of whoever writes to the referenced table.
+    /// Runs an action as the owner of the referencing table. That role chose the table's triggers, checks and defaults, and must
+    /// not gain the privileges of the role that writes to the referenced table.
     async fn change_as_owner(
         mut self,
         ctx: &mut StatementContext<'_>,
@@ -217,7 +218,7 @@ impl Subject {
         changed
     }
 
-    /// Deletes the rows that refer to keys, or changes what they refer to. `to`: what the keys have become.
+    /// Deletes or updates the rows that reference `keys`. `to` holds the new values of those keys.
     async fn change_referring(
         &self,
         ctx: &mut StatementContext<'_>,
@@ -355,7 +356,7 @@ impl Subject {
         batch_of(&self.table, all, old.first().map_or(0, |values| values.len()))
     }
 
-    /// What SET NULL and SET DEFAULT write.
+    /// The values that SET NULL or SET DEFAULT writes.
     async fn reset(
         &self,
         ctx: &StatementContext<'_>,
@@ -383,7 +384,7 @@ fn schema_name(ctx: &StatementContext<'_>, table: &Table) -> String {
 }
 
 impl OwnKey {
-    /// 23503 for one of the keys.
+    /// The error for a key that is missing from the referenced table (23503).
     pub(super) fn not_present(&self, ctx: &StatementContext<'_>, keys: &[ArrayRef], row: usize) -> Error {
         let style = quiver_analyzer::bind::cast_style(ctx);
         let shown = shown(&self.table, &self.key.columns, keys, row, &style);

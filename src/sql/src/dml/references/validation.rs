@@ -12,7 +12,7 @@ use quiver_cluster::KeyCheck;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// Whether all rows of a table obey a foreign key of it; nobody else writes to either table meanwhile.
+/// Checks that all rows of a table satisfy one of its foreign keys. No other transaction writes to either table meanwhile.
 pub(crate) async fn verify(
     ctx: &mut StatementContext<'_>,
     table: &Arc<Table>,

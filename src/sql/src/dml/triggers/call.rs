@@ -45,7 +45,7 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// `holders` has the partition of each row, if any, and `written` all rows of the statement.
+    /// Prepares a trigger to fire. `holders` has the partition of each row, if any, and `written` has all rows of the statement.
     pub(super) fn new(
         ctx: &StatementContext<'_>,
         due: &Triggered,
