@@ -1,6 +1,6 @@
-//! The system catalogs: pg_catalog and information_schema as tables that any query may join, and the functions that read
-//! them. Fixed rows (types, functions, operators) are PostgreSQL 16's and pgvector's own; the rest is made from the
-//! catalog that the statement sees. Knows no plans and no protocol.
+//! The system catalogs: `pg_catalog` and `information_schema` as tables that any query may join, and the functions that read
+//! them. The fixed rows (types, functions, operators) come from PostgreSQL 16 and pgvector. The other rows are generated from the
+//! catalog that the statement sees. This crate does not plan statements or speak the wire protocol.
 
 use quiver_catalog::{Column, Table};
 
@@ -42,7 +42,7 @@ pub use table_options::{
     replica_identity_key, type_storage,
 };
 
-/// Columns that exist, in order: what rows of the table consist of.
+/// The columns of a table that have not been dropped, in order.
 pub fn live_columns(table: &Table) -> Vec<&Column> {
     table.columns.iter().filter(|column| !column.dropped).collect()
 }

@@ -1,4 +1,4 @@
-//! System relations as tables: which there are, what makes their rows.
+//! Exposes system relations as tables, and maps each relation to the source of its rows.
 
 pub(crate) mod indexed;
 pub(crate) mod keywords;
@@ -109,7 +109,7 @@ static OF_STAT_STATEMENTS: [(&str, &LazyLock<Vec<FixedColumn>>, Fill); 2] = [
     ("pg_stat_statements_info", &stat_statements::INFO, stat_statements::info),
 ];
 
-/// A relation that PostgreSQL's catalogs do not have.
+/// Creates the table for a relation that PostgreSQL's catalogs do not have.
 fn made(
     columns: &'static [FixedColumn],
     source: Source,
@@ -157,20 +157,20 @@ pub fn table_function(name: &str, context: &Arc<CatalogContext>) -> Option<Resul
     table(None, view, context).transpose()
 }
 
-/// What fills a relation.
+/// The source of a relation's rows.
 #[derive(Clone, Copy)]
 enum Source {
     /// The state of a sequence.
     Sequence(TableId),
-    /// Always as PostgreSQL has it.
+    /// PostgreSQL's fixed rows only.
     Fixed,
-    /// PostgreSQL's rows, followed by those that are made.
+    /// PostgreSQL's fixed rows, followed by generated rows.
     Extended(Fill),
-    /// Nothing of this kind can exist here.
+    /// No rows, because Quiver has no objects of this kind.
     Empty,
     Made(Fill),
     Tried(fn(&CatalogContext, &mut Rows<'_>) -> Result<()>),
-    /// Asks what other parts of the server know.
+    /// Rows that are fetched asynchronously from other parts of the server.
     Awaited(for<'a> fn(&'a CatalogContext, Rows<'a>) -> BoxFuture<'a, Result<Rows<'a>>>),
 }
 
@@ -256,7 +256,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_opfamily"
         | "pg_amop" | "pg_amproc" | "pg_language"
         | "pg_tablespace" | "pg_conversion" => FixedRows::of(name).map(|_| Source::Fixed)?,
-        // Things that cannot be made here, or of which there are none.
+        // Objects that cannot be created in Quiver, or of which there are none.
         "pg_rules"
         | "pg_event_trigger"
         | "pg_foreign_data_wrapper"
@@ -282,7 +282,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_parameter_acl"
         | "pg_stat_replication"
         | "pg_replication_origin"
-        // Statistics that ANALYZE would gather, and progress of what runs elsewhere.
+        // Statistics that ANALYZE would gather, and the progress of operations that Quiver runs differently.
         | "pg_statistic"
         | "pg_stats"
         | "pg_stats_ext_exprs"
@@ -354,7 +354,7 @@ fn standard_source(name: &str) -> Option<Source> {
         "column_udt_usage" => Source::Made(types::column_udt_usage),
         "user_defined_types" => Source::Made(types::user_defined_types),
         "attributes" => Source::Made(types::attributes),
-        // Things that cannot be made here.
+        // Objects that cannot be created in Quiver.
         "foreign_tables"
         | "foreign_servers"
         | "foreign_data_wrappers"
@@ -374,9 +374,9 @@ struct SystemTable {
     columns: &'static [FixedColumn],
     schema: SchemaRef,
     source: Source,
-    /// Of information_schema.
+    /// Whether the relation is in `information_schema`.
     standard: bool,
-    /// Of what the leader alone remembers.
+    /// Whether the relation shows state that only the leader has.
     is_leaders: bool,
     context: Arc<CatalogContext>,
 }
@@ -421,7 +421,7 @@ impl TableProvider for SystemTable {
         TableType::View
     }
 
-    // Without `async_trait`, as the scan of `quiver_exec::CollectionTable` is.
+    // This is written without `async_trait`, like the scan of `quiver_exec::CollectionTable`.
     fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
         &'life0 self,
         state: &'life1 dyn Session,

@@ -1,7 +1,8 @@
-//! What [`Table::options`] holds, and how pg_class and pg_attribute show it.
+//! The contents of [`Table::options`], and how `pg_class` and `pg_attribute` show them.
 //!
-//! Besides the table's storage parameters, the list holds its replica identity and the storage settings of its columns. Their keys contain a
-//! space, which the name of no parameter does. Every released version keeps unknown keys, so these settings need no format of their own.
+//! Besides the table's storage parameters, the list holds its replica identity and the storage settings of its columns. Their
+//! keys contain a space, which no parameter name does. Every released version keeps unknown keys, so these settings need no
+//! format of their own.
 
 use super::context::CatalogContext;
 use crate::context::rows::Cell;
@@ -28,7 +29,7 @@ pub fn column_key(column: ColumnId, name: &str) -> String {
     format!("column {} {name}", column.0)
 }
 
-/// typstorage of a type: how PostgreSQL keeps large values.
+/// The `typstorage` of a type, which says how PostgreSQL stores large values.
 pub fn type_storage(ty: &SqlType) -> &'static str {
     if let SqlType::Enum(_) = ty {
         return "p";
@@ -48,7 +49,8 @@ pub(super) fn shown<'a>(options: impl IntoIterator<Item = &'a (String, String)>)
     if texts.is_empty() { Cell::Null } else { Cell::Texts(texts) }
 }
 
-/// Whether an option of a table or an index has to go into a comment, because pg_dump is asking and PostgreSQL does not know the option.
+/// Whether an option of a table or an index must go into a comment, because the client is pg_dump and PostgreSQL does not have
+/// the option.
 pub(super) fn is_commented(context: &CatalogContext, name: &str) -> bool {
     ["shards", "quantization", EXPIRATION_OPTION, PARTITION_KEY_OPTION].contains(&name)
         && context.settings.with("application_name", |it| it == "pg_dump")
@@ -87,7 +89,7 @@ fn value_of<'a>(options: &'a [(String, String)], key: &str) -> Option<&'a str> {
 #[derive(Debug, Default)]
 pub(super) struct ColumnSettings {
     options: Vec<(String, String)>,
-    /// Whether the column is that of a partition.
+    /// Whether the column belongs to a partition.
     pub(super) is_inherited: bool,
 }
 

@@ -1,5 +1,5 @@
-//! quiver.nodes and quiver.groups: the cluster's nodes, and the Raft groups that they have copies of. Not in pg_class: PostgreSQL has no such
-//! views.
+//! `quiver.nodes` and `quiver.groups`: the cluster's nodes, and the Raft groups that they replicate. These views are not listed
+//! in `pg_class`, because PostgreSQL does not have them.
 
 use crate::context::CatalogContext;
 use crate::context::rows::{Cell, Rows};
@@ -20,23 +20,23 @@ pub(crate) static NODES: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
         ("role", SqlType::Text),
         ("is_alive", SqlType::Bool),
         ("is_draining", SqlType::Bool),
-        // Groups that it leads.
+        // The number of groups that the node leads.
         ("leads", SqlType::Int8),
-        // Log entries that do not take effect there yet.
+        // The number of log entries that the node has not applied yet.
         ("lag", SqlType::Int8),
-        // Objects that it has to fetch from other nodes.
+        // The number of objects that the node still has to fetch from other nodes.
         ("missing_objects", SqlType::Int8),
         ("disk_free", SqlType::Int8),
         ("version", SqlType::Text),
-        // By how many milliseconds its clock is ahead of the leader's.
+        // How far the node's clock is ahead of the leader's, in milliseconds.
         ("clock_ahead_ms", SqlType::Int8),
-        // The cluster goes on without it.
+        // Whether the cluster stays available without the node.
         ("may_restart", SqlType::Bool),
-        // Statements that it has answered since it started, without leading.
+        // The number of statements that the node has answered as a follower since it started.
         ("follower_reads", SqlType::Int8),
-        // Searches that a query node has answered since it started.
+        // The number of searches that a query node has answered since it started.
         ("searches", SqlType::Int8),
-        // Merges and index builds that it has done for a leader since it started.
+        // The number of merges and index builds that the node has run for a leader since it started.
         ("jobs", SqlType::Int8),
     ])
 });
@@ -44,7 +44,7 @@ pub(crate) static NODES: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
 /// Columns of quiver.groups.
 pub(crate) static GROUPS: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
     columns([
-        // 0 has the catalog.
+        // Group 0 holds the catalog.
         ("id", SqlType::Int8),
         ("leader", SqlType::Int8),
         ("term", SqlType::Int8),
@@ -52,7 +52,7 @@ pub(crate) static GROUPS: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
         ("learners", SqlType::Array(Box::new(SqlType::Int8))),
         ("committed", SqlType::Int8),
         ("applied", SqlType::Int8),
-        // Bytes that a restart applies again.
+        // The bytes of log that a restart would replay.
         ("log_bytes", SqlType::Int8),
     ])
 });

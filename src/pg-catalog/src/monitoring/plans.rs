@@ -1,4 +1,5 @@
-//! quiver.plan_cache: statements whose plans sessions keep, and how often they were of use. Not in pg_class: PostgreSQL has no such view.
+//! `quiver.plan_cache`: the statements whose plans sessions have cached, and how often these were reused. The view is not listed
+//! in `pg_class`, because PostgreSQL does not have it.
 
 use crate::context::CatalogContext;
 use crate::context::rows::{Cell, Rows};
@@ -13,10 +14,10 @@ pub(crate) static PLAN_CACHE: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
     [
         ("pid", SqlType::Int4),
         ("usename", SqlType::Name),
-        // NULL for what was sent without being prepared.
+        // NULL for a statement that was not prepared.
         ("name", SqlType::Text),
         ("statement", SqlType::Text),
-        // Runs with the kept plan, and with a plan made for the run.
+        // The executions that used the cached plan, and those that were planned anew.
         ("hits", SqlType::Int8),
         ("misses", SqlType::Int8),
     ]

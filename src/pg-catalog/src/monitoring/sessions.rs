@@ -1,11 +1,11 @@
-//! What sessions hold: locks of all of them; prepared statements and cursors of the one that asks.
+//! The locks of all sessions, and the prepared statements and cursors of the current session.
 
 use crate::context::CatalogContext;
 use crate::context::rows::{Cell, Rows};
 use quiver_base::SqlType;
 use quiver_cluster::LockTarget;
 
-/// pg_locks: tables, advisory locks, and rows that somebody waits for.
+/// Generates the rows of `pg_locks`: table locks, advisory locks, and row locks that a session is waiting for.
 pub(crate) fn pg_locks(context: &CatalogContext, rows: &mut Rows<'_>) {
     for lock in context.cluster().locks().list_locks() {
         let (database, relation, [class, object, kind_number]) = match lock.target {

@@ -1,4 +1,4 @@
-//! pg_settings: what this server has of PostgreSQL's settings, and the settings of extensions and of its own.
+//! `pg_settings`: the PostgreSQL settings that Quiver has, and the settings of extensions and of Quiver itself.
 
 use crate::context::CatalogContext;
 use crate::context::rows::{Cell, Rows};
@@ -37,7 +37,7 @@ pub(crate) fn pg_settings(context: &CatalogContext, rows: &mut Rows<'_>) {
     own.for_each(|it| push_own_setting(context, it, rows));
 }
 
-/// The limits of whole numbers, which are this server's; those of others print as PostgreSQL prints them.
+/// The bounds of an integer setting, which are Quiver's own. The bounds of other kinds are shown as in PostgreSQL.
 fn bounds(kind: Kind) -> Option<(String, String)> {
     match kind {
         Kind::Int { min, max, .. } => Some((min.to_string(), max.to_string())),
@@ -45,7 +45,7 @@ fn bounds(kind: Kind) -> Option<(String, String)> {
     }
 }
 
-/// A setting of an extension, and of Quiver itself: PostgreSQL's list has none of them.
+/// Adds the row for a setting of an extension or of Quiver itself, which PostgreSQL's list does not have.
 fn push_own_setting(context: &CatalogContext, definition: &Definition, rows: &mut Rows<'_>) {
     let (vartype, unit, bounds, words) = match definition.kind {
         Kind::Bool => ("bool", None, None, Cell::Null),

@@ -49,12 +49,12 @@ fn number(count: u64) -> Cell {
 
 /// Rows of pg_stat_statements(). The statements of other roles are shown to superusers and to pg_read_all_stats.
 pub(crate) fn statements(context: &CatalogContext, rows: &mut Rows<'_>) {
-    // Blocks and the log's records are not counted by statement.
+    // Blocks and WAL records are not counted per statement.
     rows.leave_null();
     let Some(backends) = context.session.backends.upgrade() else { return };
     let access = context.access();
     let sees_all = access.has_privileges_of(quiver_catalog::PredefinedRole::READ_ALL_STATS);
-    // Planning is not measured, as with track_planning off, and nothing is compiled just in time.
+    // Planning is not measured, as with `track_planning` off, and there is no JIT compilation.
     let never = COUNTED
         .split_whitespace()
         .filter(|name| name.starts_with("jit_") || name.ends_with("_plan_time") || *name == "plans");

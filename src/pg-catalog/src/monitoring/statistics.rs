@@ -1,5 +1,5 @@
-//! pg_stat_* and pg_statio_* views, and the functions behind them. What is not counted is NULL: 0 would say that nothing happened. Counts
-//! begin with the process, as in a PostgreSQL that crashed.
+//! The `pg_stat_*` and `pg_statio_*` views, and the functions behind them. A statistic that is not collected is NULL, because 0
+//! would claim that nothing happened. Counters restart with the process, as they do in PostgreSQL after a crash.
 
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Body, Returns, Value, find_index, oid, user_table};
@@ -9,7 +9,7 @@ use quiver_cluster::{RelationUsage, TableStats};
 use quiver_index::VectorIndexKind;
 use std::sync::atomic::Ordering;
 
-/// Functions of a table's or an index's oid.
+/// The statistics functions that take the oid of a table or an index.
 pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_stat_get_numscans", Returns::Int8, |context, args| of_relation(context, args, |it| it.scans)),
     ("pg_stat_get_lastscan", Returns::Timestamptz, |context, args| at(context, args, |it| it.last_scan_us)),
@@ -56,7 +56,7 @@ fn number(count: u64) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// Of the relation with this oid; `None` if there is none.
+/// The usage counters of the relation with this oid; `None` if there is no such relation.
 fn usage(context: &CatalogContext, args: Arguments<'_>) -> Option<RelationUsage> {
     let oid = oid(args, 0)?;
     let usage = context.cluster().usage();
@@ -128,7 +128,7 @@ pub(crate) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
-/// What names an index in the views below.
+/// The columns that identify an index in the views below.
 fn named(context: &CatalogContext, table: &Table, index: &Index) -> [(&'static str, Cell); 5] {
     [
         ("relid", table.id.0.into()),
@@ -196,7 +196,7 @@ pub(crate) fn databases(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("tup_inserted", number(inserted).into()),
             ("tup_updated", number(updated).into()),
             ("tup_deleted", number(deleted).into()),
-            // With recovery, which serves nobody here.
+            // Conflicts with recovery do not occur, because replication cancels no statement.
             ("conflicts", 0.into()),
             ("sessions", number(counts.sessions()).into()),
             ("stats_reset", usage.since_us().max(counts.reset_us()).into()),
@@ -238,8 +238,8 @@ pub(crate) fn one_row(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.push([("stats_reset", context.cluster().usage().since_us().into())]);
 }
 
-/// pg_stat_progress_create_index: vector indexes that are built now, a row for each segment whose rows get one. Background work has no
-/// session, so pid is 0.
+/// Generates the rows of `pg_stat_progress_create_index`: one for each segment whose vector index is being built. Background work
+/// has no session, so `pid` is 0.
 pub(crate) fn progress_create_index(context: &CatalogContext, rows: &mut Rows<'_>) {
     let count = |rows: u64| i64::try_from(rows).unwrap_or(i64::MAX);
     for job in context.cluster().maintenance().running_jobs() {
@@ -272,7 +272,8 @@ pub(crate) fn progress_create_index(context: &CatalogContext, rows: &mut Rows<'_
     }
 }
 
-/// pg_stat_progress_basebackup: the backup that is being made. One that begins the archive of the log has no session, so its pid is 0.
+/// Generates the row of `pg_stat_progress_basebackup` for the running backup. The backup that starts the log archive has no
+/// session, so its `pid` is 0.
 pub(crate) fn progress_basebackup(context: &CatalogContext, rows: &mut Rows<'_>) {
     let Some(backup) = context.cluster().backups().running() else { return };
     let count = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);

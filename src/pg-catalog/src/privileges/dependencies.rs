@@ -1,4 +1,4 @@
-//! pg_shdepend: the objects of all databases that a role owns, has privileges on, or is named by.
+//! `pg_shdepend`: the objects, in all databases, that a role owns or has privileges on, or that name the role.
 
 use super::columns::default_acl_oid;
 use super::protected;

@@ -98,7 +98,7 @@ impl Inquiry<'_> {
                 Some(keyword) => (keyword, &mut wanted.grantable),
                 None => (upper.as_str(), &mut wanted.plain),
             };
-            // PostgreSQL still accepts the former privilege RULE on tables, which nobody has.
+            // PostgreSQL still accepts the obsolete privilege RULE on tables, which no role has.
             if keyword != "RULE" || !valid.contains(Privileges::TRIGGER) {
                 *set |= Privileges::named(keyword)
                     .filter(|it| valid.contains(*it))
@@ -282,7 +282,7 @@ fn of_type(it: &Inquiry<'_>) -> Result<Option<bool>> {
     )
 }
 
-/// Everybody may use a language, as its default ACL says.
+/// Every role may use a language, as its default ACL allows.
 fn of_language(it: &Inquiry<'_>) -> Result<Option<bool>> {
     let (row, wanted) = (it.fixed_row("pg_language", "lanname", "language")?, it.wanted(Privileges::USAGE)?);
     Ok(row.map(|_| it.access.is_superuser() || !wanted.plain.is_empty()))

@@ -1,4 +1,4 @@
-//! Which objects information_schema shows to the current role: those that it owns or has a privilege on.
+//! Decides which objects `information_schema` shows to the current role: those that it owns or has a privilege on.
 
 use crate::context::CatalogContext;
 use crate::context::selection::Selection;
@@ -6,7 +6,7 @@ use quiver_base::{ColumnId, TableId};
 use quiver_catalog::{Access, ObjectKind, Privileges, Securable, Table};
 use std::sync::Arc;
 
-/// Answers for the current role.
+/// Decides which objects the current role may see.
 pub(crate) struct Visibility(Access);
 
 impl Visibility {

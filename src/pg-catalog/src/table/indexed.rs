@@ -23,7 +23,7 @@ pub(crate) type Generate = fn(&CatalogContext, &mut Rows<'_>);
 /// The indexed columns of a relation.
 pub(crate) type Keys = &'static [(&'static str, Key)];
 
-/// How many rows of user objects plans expect a relation to have.
+/// The number of rows for user objects that the planner assumes a relation to have.
 const TYPICAL_GENERATED_ROWS: usize = 10;
 
 /// The indexed columns of a relation that has generated rows. `None` if the relation describes the state of the server, not definitions.

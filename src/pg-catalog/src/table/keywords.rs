@@ -1,4 +1,4 @@
-//! pg_get_keywords(): PostgreSQL 16's words, and what each may be used for.
+//! `pg_get_keywords()`: the keywords of PostgreSQL 16, and where each may be used.
 
 use crate::context::rows::Rows;
 use datafusion::catalog::{MemTable, TableProvider};
