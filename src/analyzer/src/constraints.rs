@@ -1,5 +1,5 @@
-//! Checks of foreign keys and exclusion constraints, and AFTER triggers, that wait for the end of their statement or transaction, and what
-//! SET CONSTRAINTS says of them. Does not know how they are done.
+//! Checks of foreign keys and exclusion constraints, and AFTER triggers, that wait for the end of their statement or transaction,
+//! and what SET CONSTRAINTS says of them. Does not know how they are done.
 
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use hashbrown::HashMap;

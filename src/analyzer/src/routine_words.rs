@@ -6,8 +6,8 @@ use quiver_types::catalog::fixed;
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// A body resolves its names only when it runs, so all that is known of it are the words in it and in the routines and views that it
-/// may use. Returns `None` if one of them cannot be read.
+/// A body resolves its names only when it runs, so all that is known of it are the words in it and in the routines and views that
+/// it may use. Returns `None` if one of them cannot be read.
 pub fn reached_words(database: &Database, routine: &Routine) -> Option<HashSet<String>> {
     words_reached_from(database, vec![&routine.body])
 }
@@ -49,7 +49,8 @@ pub fn may_write(words: &HashSet<String>) -> bool {
     COMMANDS.iter().any(|command| words.contains(*command))
 }
 
-/// The state that the parts of a routine's body may use. A function that is not volatile sees no change of its statement, and makes none.
+/// The state that the parts of a routine's body may use. A function that is not volatile sees no change of its statement, and
+/// makes none.
 pub(crate) fn footprints(database: &Database, routine: &Routine) -> Vec<Footprint> {
     let mut parts = vec![Footprint::READS_SETTINGS];
     if !routine.is_volatile() {
@@ -84,8 +85,8 @@ fn has_setting_words(words: &HashSet<String>) -> bool {
     has("set_config") || has("reset") || has("set") && !has("update")
 }
 
-/// Whether calls with equal arguments cannot be told apart. Some functions are declared STABLE although they draw random numbers, and
-/// others report each call with RAISE. What EXECUTE will run is not known.
+/// Whether calls with equal arguments cannot be told apart. Some functions are declared STABLE although they draw random numbers,
+/// and others report each call with RAISE. What EXECUTE will run is not known.
 pub fn is_repeatable(database: &Database, routine: &Routine) -> bool {
     reached_words(database, routine).is_some_and(|words| has_repeatable_words(database, &words))
 }
@@ -103,8 +104,8 @@ fn draws_value(function: &str) -> bool {
         || pgcrypto::is_random(function)
 }
 
-/// Whether a call of a routine may be abandoned and made again: it is [repeatable](is_repeatable), changes nothing, and sends no request
-/// to a model, which may cost money.
+/// Whether a call of a routine may be abandoned and made again: it is [repeatable](is_repeatable), changes nothing, and sends no
+/// request to a model, which may cost money.
 pub fn is_restartable(database: &Database, routine: &Routine) -> bool {
     reached_words(database, routine).is_some_and(|words| {
         let may_change = routine.is_volatile() && (may_write(&words) || has_setting_words(&words));

@@ -1,4 +1,5 @@
-//! The built-in functions that are written in SQL or PL/pgSQL. They are resolved like user-defined ones, and every role may call them.
+//! The built-in functions that are written in SQL or PL/pgSQL. They are resolved like user-defined ones, and every role may call
+//! them.
 
 use quiver_base::SqlType::{
     self, Array, Bool, Float8, Int4, Int8, Name, Numeric, Oid, Regclass, Text, Timestamptz,
@@ -180,8 +181,8 @@ fn available_extension_versions() -> Routine {
     of_view(3083, "pg_available_extension_versions", &columns)
 }
 
-/// Quiver has no WAL positions. Monitoring tools compute them for the rows of `pg_stat_replication` and `pg_replication_slots`, which
-/// are empty, so this function is refused when it is evaluated rather than when it is named.
+/// Quiver has no WAL positions. Monitoring tools compute them for the rows of `pg_stat_replication` and `pg_replication_slots`,
+/// which are empty, so this function is refused when it is evaluated rather than when it is named.
 fn current_wal_lsn() -> Routine {
     let body = "BEGIN RAISE feature_not_supported USING MESSAGE = 'function pg_current_wal_lsn is not supported'; END";
     Routine {
@@ -194,8 +195,8 @@ fn current_wal_lsn() -> Routine {
     }
 }
 
-/// A function that reports the progress of a standby, and NULL on a primary. A follower refuses it, because the usual queries would
-/// take NULL for no lag.
+/// A function that reports the progress of a standby, and NULL on a primary. A follower refuses it, because the usual queries
+/// would take NULL for no lag.
 fn of_recovery(oid: u32, name: &str, result: &SqlType) -> Routine {
     let body = format!(
         "BEGIN IF pg_is_in_recovery() THEN RAISE feature_not_supported USING \

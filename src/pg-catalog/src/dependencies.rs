@@ -1,5 +1,5 @@
-//! The graph of dependencies between the objects of a database. RESTRICT, CASCADE and renames follow it, and `pg_depend` and the usage
-//! views of `information_schema` show it.
+//! The graph of dependencies between the objects of a database. RESTRICT, CASCADE and renames follow it, and `pg_depend` and the
+//! usage views of `information_schema` show it.
 //!
 //! | file | job |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! Privileges as SQL shows them: the ACLs of built-in objects, `aclitem` values, the functions that test privileges, and the views that
-//! list them.
+//! Privileges as SQL shows them: the ACLs of built-in objects, `aclitem` values, the functions that test privileges, and the
+//! views that list them.
 
 mod acl_text;
 mod columns;
@@ -147,9 +147,9 @@ pub fn require_system_relation(access: &Access, schema: u32, name: &str, wanted:
     }
 }
 
-/// Raises 42501 unless the role may execute the function that `name` means for arguments of these types. Where the types do not single
-/// out one function, the role needs EXECUTE on all that are left, apart from pgvector's overloads of a name in pg_catalog. A name that
-/// pg_proc does not list passes.
+/// Raises 42501 unless the role may execute the function that `name` means for arguments of these types. Where the types do not
+/// single out one function, the role needs EXECUTE on all that are left, apart from pgvector's overloads of a name in pg_catalog.
+/// A name that pg_proc does not list passes.
 pub fn require_function(access: &Access, name: &str, arguments: Option<&[u32]>) -> Result<()> {
     if access.is_superuser() {
         return Ok(());

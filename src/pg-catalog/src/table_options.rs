@@ -99,8 +99,8 @@ impl ColumnSettings {
         let own =
             |(key, value): &(String, String)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()));
         let mut options: Vec<_> = table.options.iter().filter_map(own).collect();
-        // pg_dump quotes the options of a table, but prints those of a column as they are. So the first column carries the table's options
-        // in a comment after its own `n_distinct`, whose default is 0.
+        // pg_dump quotes the options of a table, but prints those of a column as they are. So the first column carries the
+        // table's options in a comment after its own `n_distinct`, whose default is 0.
         if table.columns.iter().find(|it| !it.dropped).is_some_and(|it| it.id == column) {
             let comment = quiver_parser::for_quiver_only(
                 "), SET (",

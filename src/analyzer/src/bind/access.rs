@@ -1,8 +1,8 @@
 //! Access control of a statement: the privileges that it needs, and the policies that restrict its rows.
 //!
-//! The analyser only records privileges (`requirements`). They are checked when the statement runs, and again whenever the role or the
-//! catalog has changed, so that a plan outlives SET ROLE. Policies become part of the plan, which is therefore valid only for roles to
-//! which the same policies apply.
+//! The analyser only records privileges (`requirements`). They are checked when the statement runs, and again whenever the role
+//! or the catalog has changed, so that a plan outlives SET ROLE. Policies become part of the plan, which is therefore valid only
+//! for roles to which the same policies apply.
 //!
 //! | file | job |
 //! |---|---|
@@ -54,7 +54,8 @@ impl Binder {
         self.viewpoint.is_definition
     }
 
-    /// A binder for the body of a function that is inlined. It reads as the current role with the current search path, even inside a view.
+    /// A binder for the body of a function that is inlined. It reads as the current role with the current search path, even
+    /// inside a view.
     pub(super) fn for_function_body(&self) -> Binder {
         let mut binder = self.inside(Default::default(), self.settings().search_path());
         (binder.viewpoint, binder.params, binder.nesting) =

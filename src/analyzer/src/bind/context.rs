@@ -283,7 +283,8 @@ impl Binder {
         Binder { database, system, style, ..self }
     }
 
-    /// A binder over the same snapshot for a query that a function runs. It acts as the current role, also if a view calls the function.
+    /// A binder over the same snapshot for a query that a function runs. It acts as the current role, also if a view calls the
+    /// function.
     pub(super) fn for_inner_query(&self) -> Binder {
         let state = SessionState::clone(&self.state);
         let binder = Binder::over(self.system.clone(), &self.engine, state, self.style.clone(), &[]);

@@ -1,7 +1,7 @@
-//! Resolves the definitions that the catalog stores as SQL text: the queries of views, and the expressions of tables, policies, triggers,
-//! domains and parameters, and the bodies of routines in the form of the SQL standard. A definition is analysed once to learn which
-//! objects its names stand for, and is then printed from these objects. Each printed text is analysed again, and is accepted only if it
-//! resolves to the same objects.
+//! Resolves the definitions that the catalog stores as SQL text: the queries of views, and the expressions of tables, policies,
+//! triggers, domains and parameters, and the bodies of routines in the form of the SQL standard. A definition is analysed once to
+//! learn which objects its names stand for, and is then printed from these objects. Each printed text is analysed again, and is
+//! accepted only if it resolves to the same objects.
 //!
 //! | file | job |
 //! |---|---|
@@ -106,8 +106,8 @@ impl Resolved {
 }
 
 impl Binder {
-    /// Resolves a definition as a statement has written it, and returns it as the catalog stores it: with the schemas of its objects,
-    /// with the columns that `*` stands for, and with constants that mean the same in every session.
+    /// Resolves a definition as a statement has written it, and returns it as the catalog stores it: with the schemas of its
+    /// objects, with the columns that `*` stands for, and with constants that mean the same in every session.
     pub fn define(&self, site: &Site, sql: &str) -> Result<Resolved> {
         let binder = self.clone().for_definition();
         let written = binder.resolve_written(site, sql)?;
@@ -151,15 +151,15 @@ impl Binder {
         Some(Resolution { objects: objects.into_iter().map(Object::stored).collect(), names })
     }
 
-    /// A stored expression with casts on the constants that are read as values of a column's type, so that they keep that type when the
-    /// column gets another. `None` if it has no such constant.
+    /// A stored expression with casts on the constants that are read as values of a column's type, so that they keep that type
+    /// when the column gets another. `None` if it has no such constant.
     pub fn with_typed_constants(&self, site: &Site, sql: &str, column: &SqlType) -> Option<String> {
         let (old, ty) = (self.resolve(site, sql).ok()?, super::types::typing::operand_type(column));
         constants::with_casts(&self.for_site(site), (site, &old, true), &ty).map(|tree| text_of(&tree))
     }
 
-    /// Returns a text that means after a change what `old` meant before it, or `None` if there is none. The text stays as it is where
-    /// possible. `earlier` is the binder and the site with which `old` was resolved.
+    /// Returns a text that means after a change what `old` meant before it, or `None` if there is none. The text stays as it is
+    /// where possible. `earlier` is the binder and the site with which `old` was resolved.
     pub fn follow(
         &self,
         site: &Site,
@@ -209,8 +209,8 @@ impl Binder {
         .for_definition()
     }
 
-    /// Resolves a new definition. A constant that names an object, such as the argument of `pg_relation_size`, gets its cast, by which
-    /// it is recognised from then on.
+    /// Resolves a new definition. A constant that names an object, such as the argument of `pg_relation_size`, gets its cast, by
+    /// which it is recognised from then on.
     fn resolve_written(&self, site: &Site, sql: &str) -> Result<Resolved> {
         let mut written = self.resolve_text(site, sql, false)?;
         for ty in [SqlType::Regclass, SqlType::Regtype, SqlType::Regproc, SqlType::Regprocedure] {

@@ -85,8 +85,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// The recursive term of a union, and the union's quantifier without `BY NAME`. A term that has exactly the names of the first term is put
-/// in their order. Any other term is matched by position, as in released versions: `n + 1` continues the column `n`.
+/// The recursive term of a union, and the union's quantifier without `BY NAME`. A term that has exactly the names of the first
+/// term is put in their order. Any other term is matched by position, as in released versions: `n + 1` continues the column `n`.
 pub(super) fn recursive_term_by_name(
     quantifier: SetQuantifier,
     names: &[String],
@@ -104,8 +104,8 @@ pub(super) fn recursive_term_by_name(
     Ok((plain, if has_same_names { with_columns(term, names)? } else { term }))
 }
 
-/// Whether a recursive term is cast to the type of the first term, where PostgreSQL demands the same type. A cast that would drop the
-/// fraction of every number or the end of a string is not made.
+/// Whether a recursive term is cast to the type of the first term, where PostgreSQL demands the same type. A cast that would drop
+/// the fraction of every number or the end of a string is not made.
 pub(super) fn casts_recursive_term(from: &SqlType, to: &SqlType) -> bool {
     match to {
         _ if is_integer(to) => is_integer(from),
@@ -150,8 +150,8 @@ fn with_columns(arm: AnalyzedQuery, names: &[String]) -> Result<AnalyzedQuery> {
     })
 }
 
-/// Two operands, of which a computed array of `varchar` values has that type again if the other one has it. As in released versions,
-/// such an array is `text[]` elsewhere, and so can also be compared with a `text[]`.
+/// Two operands, of which a computed array of `varchar` values has that type again if the other one has it. As in released
+/// versions, such an array is `text[]` elsewhere, and so can also be compared with a `text[]`.
 pub(super) fn with_varchar_arrays(left: Expr, right: Expr, typing: &Typing<'_>) -> Result<(Expr, Expr)> {
     let beside = |own: Expr, other: &Expr| {
         let varchars = SqlType::Array(Box::new(SqlType::Varchar(None)));

@@ -1,6 +1,7 @@
-//! Calls of user-defined functions and procedures. `resolve` chooses the overload, `inline` replaces calls of simple SQL functions with
-//! their bodies, and the calls that remain become an `invocation` of the interpreter. A function that an index calls is `compiled`.
-//! `aggregates` runs the functions of a user-defined aggregate, and `operators` and `casts` apply those objects.
+//! Calls of user-defined functions and procedures. `resolve` chooses the overload, `inline` replaces calls of simple SQL
+//! functions with their bodies, and the calls that remain become an `invocation` of the interpreter. A function that an index
+//! calls is `compiled`. `aggregates` runs the functions of a user-defined aggregate, and `operators` and `casts` apply those
+//! objects.
 
 mod aggregates;
 mod casts;

@@ -154,8 +154,8 @@ impl Binder {
         self.typing(schema).boolean(expr, clause)
     }
 
-    /// As [`Self::boolean`], for a condition of which it matters only whether it is true. As in WHERE, an operand of AND that is NULL
-    /// then keeps the later ones from being evaluated.
+    /// As [`Self::boolean`], for a condition of which it matters only whether it is true. As in WHERE, an operand of AND that is
+    /// NULL then keeps the later ones from being evaluated.
     pub fn condition(&self, expr: Expr, schema: &DFSchema, clause: &str) -> Result<Expr> {
         let tests = split_conjunction_owned(self.boolean(expr, schema, clause)?).into_iter();
         Ok(tests.reduce(|earlier, test| earlier.is_true().and(test)).unwrap_or_default())

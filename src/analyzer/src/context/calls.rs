@@ -1,7 +1,7 @@
 //! How a running plan calls a user-defined function, whose statements need the transaction that the plan's own statement holds.
 //!
-//! A plan keeps only a [`CallSite`]. The statement opens that site with a read-only copy of its transaction, which serves calls from any
-//! thread, one at a time. While the statement itself only reads, it lends the real transaction, and functions can write.
+//! A plan keeps only a [`CallSite`]. The statement opens that site with a read-only copy of its transaction, which serves calls
+//! from any thread, one at a time. While the statement itself only reads, it lends the real transaction, and functions can write.
 
 use super::StatementContext;
 use super::cursors::Cursors;
@@ -168,7 +168,8 @@ impl Calls {
             .map(|it| (it.routine.as_ref(), it.kind, it.site.line.load(Ordering::Relaxed)))
     }
 
-    /// Counts the statement's work as that of a trigger until the result is dropped. PostgreSQL runs the action of a foreign key as one.
+    /// Counts the statement's work as that of a trigger until the result is dropped. PostgreSQL runs the action of a foreign key
+    /// as one.
     pub fn enter_trigger(&self) -> impl Drop + use<> {
         struct Entered(Arc<CallSite>);
         impl Drop for Entered {

@@ -1,4 +1,5 @@
-//! The cursors that the routines of the current statement have opened. The session takes over those that are open when the statement ends.
+//! The cursors that the routines of the current statement have opened. The session takes over those that are open when the
+//! statement ends.
 
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::{FieldRef, Int64Type, Schema, SchemaRef};

@@ -1,5 +1,5 @@
-//! Remembers the results of STABLE and IMMUTABLE functions during one statement. A policy such as `USING (is_member(org_id))` then runs
-//! its function once for each organisation, and not once for each row.
+//! Remembers the results of STABLE and IMMUTABLE functions during one statement. A policy such as `USING (is_member(org_id))`
+//! then runs its function once for each organisation, and not once for each row.
 
 use arrow::array::{Array, ArrayRef, UInt32Array};
 use arrow::compute::{interleave, take};
@@ -31,7 +31,8 @@ impl KnownResults {
         self.bytes > BYTES_MAX && self.hits < self.places.len() / 4
     }
 
-    /// The results for `rows` lists of arguments. `call` computes those that are not known. An argument with a single value serves all rows.
+    /// The results for `rows` lists of arguments. `call` computes those that are not known. An argument with a single value
+    /// serves all rows.
     pub(super) fn get(
         &mut self,
         args: &[ArrayRef],

@@ -1,4 +1,5 @@
-//! The variables that a statement of a user-defined function can name. The analyser turns each one that it meets into a parameter.
+//! The variables that a statement of a user-defined function can name. The analyser turns each one that it meets into a
+//! parameter.
 
 use datafusion::logical_expr::Expr;
 use parking_lot::Mutex;
@@ -23,14 +24,15 @@ pub struct Variables {
     pub is_stored: bool,
     /// The routine's owner, if its body has the standard form. Such a body names built-in functions without their schema.
     pub standard_owner: Option<u32>,
-    /// The aggregate for which the body was generated. Its calls mean that aggregate's functions, whatever overloads they have now.
+    /// The aggregate for which the body was generated. Its calls mean that aggregate's functions, whatever overloads they have
+    /// now.
     pub aggregate: Option<Arc<Routine>>,
     /// The transition tables that are no variables.
     pub scanned: Vec<ScannedTable>,
     /// Whether EXECUTE runs the statement, so that `$1` is a value of its USING and no variable.
     pub is_dynamic: bool,
-    /// The type of `$1`, if the statement runs for many calls at once. That array holds the rows of [`ARGUMENTS_TABLE`], which has a column
-    /// for each used variable.
+    /// The type of `$1`, if the statement runs for many calls at once. That array holds the rows of [`ARGUMENTS_TABLE`], which
+    /// has a column for each used variable.
     pub arguments: Option<SqlType>,
     /// The meaning of `$1`, `$2` and so on in the plan.
     pub used: Mutex<Vec<VariableUse>>,

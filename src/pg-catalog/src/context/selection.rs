@@ -1,7 +1,8 @@
 //! Finds the objects of the catalog that generate the rows with given keys.
 //!
-//! Each row of a system relation belongs to one schema, table, view, sequence, type or domain. The rows about a column, an index, a constraint
-//! or a row type belong to their table. A selection may contain more objects than necessary, because the scan filters the rows afterwards.
+//! Each row of a system relation belongs to one schema, table, view, sequence, type or domain. The rows about a column, an index,
+//! a constraint or a row type belong to their table. A selection may contain more objects than necessary, because the scan
+//! filters the rows afterwards.
 
 use super::CatalogContext;
 use crate::dependencies::{Holder, Object};
@@ -88,7 +89,8 @@ impl Key {
             Key::OptionalOid | Key::ReferencedOid if oid == 0 => return None,
             // The oids of column defaults lie among those of row types, and do not lead back to a table.
             Key::Dependent if relation_of_row_type(oid).is_some() => return None,
-            // No index has the users of a type, a sequence, a function or a text search object, or the members of a schema or an extension.
+            // No index has the users of a type, a sequence, a function or a text search object, or the members of a schema or an
+            // extension.
             Key::DependedOn
                 if oid == crate::context::oids::STAT_STATEMENTS
                     || database.schemas.contains_key(&oid)
@@ -146,7 +148,8 @@ impl Key {
                 found.extend(database.relations_using_name(name).map(|id| id.0));
                 let domains = domains.filter(|domain| domain.checks.iter().any(|check| check.name == name));
                 found.extend(domains.map(|domain| domain.oid));
-                // information_schema names a NOT NULL constraint after the oids of its schema and table and the number of its column.
+                // information_schema names a NOT NULL constraint after the oids of its schema and table and the number of its
+                // column.
                 found.extend(
                     name.strip_suffix("_not_null")
                         .and_then(|name| name.split('_').nth(1)?.parse::<u32>().ok()),

@@ -8,7 +8,8 @@ use quiver_types::oids::{
 };
 use std::collections::HashSet;
 
-/// The schema and name of an enum type, a domain or the type of an extension, and whether the oid is that of arrays of it; `None` for other types.
+/// The schema and name of an enum type, a domain or the type of an extension, and whether the oid is that of arrays of it; `None`
+/// for other types.
 pub(crate) fn enum_type_of(context: &CatalogContext, oid: u32) -> Option<(u32, String, bool)> {
     if let Some(domain) = context.database.domains.get(&domain_of(oid)) {
         return Some((domain.schema, domain.name.clone(), oid != domain.oid));
@@ -115,7 +116,8 @@ pub(crate) fn relation_named(context: &CatalogContext, schema: u32, name: &str) 
         .or_else(|| Some(context.database.composite_named(schema, name)?.relation))
 }
 
-/// The selected relations, each with the name of its array type. All relations are visited only if one of these names may collide with another.
+/// The selected relations, each with the name of its array type. All relations are visited only if one of these names may collide
+/// with another.
 pub(crate) fn named_arrays<'a>(
     context: &'a CatalogContext,
     selection: Selection<'_>,

@@ -12,7 +12,8 @@ use quiver_parser::folded;
 use quiver_types::oids::type_of_oid;
 use std::sync::Arc;
 
-/// The schema of the extension. If that was dropped while no schema `public` existed, the next one with this name takes its place.
+/// The schema of the extension. If that was dropped while no schema `public` existed, the next one with this name takes its
+/// place.
 pub(crate) fn schema(database: &Database) -> Option<&Schema> {
     let own = database.schemas.get(database.extensions.get("vector")?);
     own.or_else(|| database.schema_named("public")).map(|schema| &**schema)
@@ -26,8 +27,8 @@ pub(crate) fn is_dropped(database: &Database) -> bool {
     !database.extensions.contains_key("vector")
 }
 
-/// The oid of the schema that the system catalogs show for the extension's objects. They are built in and outlive their schema. Without
-/// the extension they are in pg_catalog, so that dumps leave them out.
+/// The oid of the schema that the system catalogs show for the extension's objects. They are built in and outlive their schema.
+/// Without the extension they are in pg_catalog, so that dumps leave them out.
 pub(crate) fn shown(database: &Database) -> u32 {
     schema(database).map_or(PG_CATALOG_SCHEMA, |it| it.id)
 }
@@ -58,8 +59,8 @@ pub(crate) fn of_type(database: &Database, oid: u32) -> Option<&Schema> {
 
 /// The last part of a name that is a function of the extension, qualified by the extension's schema.
 ///
-/// A database begins with the extension in `public`, where `CREATE EXTENSION vector SCHEMA other` leaves it. As long as it is there, any
-/// user's schema therefore qualifies its functions, as it does its types and operators.
+/// A database begins with the extension in `public`, where `CREATE EXTENSION vector SCHEMA other` leaves it. As long as it is
+/// there, any user's schema therefore qualifies its functions, as it does its types and operators.
 pub fn vector_function<'n>(database: &Database, name: &'n ObjectName) -> Option<&'n Ident> {
     let [qualifier, function] = name.0.as_slice() else { return None };
     let (qualifier, function) = (qualifier.as_ident()?, function.as_ident()?);

@@ -93,8 +93,8 @@ fn acts_as_superuser(context: &CatalogContext) -> bool {
     context.access().is_superuser()
 }
 
-/// Whether the current role may see the statements of the sessions that logged in as `role`. With open access a session also sees those of
-/// its login role after SET ROLE, as in the releases without privileges.
+/// Whether the current role may see the statements of the sessions that logged in as `role`. With open access a session also sees
+/// those of its login role after SET ROLE, as in the releases without privileges.
 pub(crate) fn sees_statements_of(access: &Access, context: &CatalogContext, role: u32) -> bool {
     access.has_privileges_of(role)
         || access.has_privileges_of(PredefinedRole::READ_ALL_STATS)

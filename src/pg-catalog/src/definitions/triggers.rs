@@ -13,8 +13,8 @@ use quiver_functions::quote_literal;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// The triggers that a partition has from its ancestors, each with the oid of the parent's trigger. The catalog holds no copies, so
-/// their oids are computed.
+/// The triggers that a partition has from its ancestors, each with the oid of the parent's trigger. The catalog holds no copies,
+/// so their oids are computed.
 pub(super) fn inherited(context: &CatalogContext, table: &Table) -> Vec<(Trigger, u32)> {
     let oid_in = |table: u32, trigger: u32| {
         0x4000_0000 | (trigger.wrapping_mul(0x9e37_79b1).wrapping_add(table) & 0x3fff_ffff)

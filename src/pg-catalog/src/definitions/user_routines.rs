@@ -1,5 +1,5 @@
-//! User-defined routines and the functions of extensions in the system catalogs: pg_proc, `regproc` names, and the functions that print
-//! their definitions.
+//! User-defined routines and the functions of extensions in the system catalogs: pg_proc, `regproc` names, and the functions that
+//! print their definitions.
 
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Value, int, oid};

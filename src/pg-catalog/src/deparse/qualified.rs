@@ -81,8 +81,8 @@ pub(crate) fn with_names(view: &View, mut query: Query) -> String {
     format!("SELECT {list} FROM ({}) AS renamed ({list})", text_of(&query))
 }
 
-/// Gives the columns of a plain SELECT other names, unless that would change its meaning. A subquery around it would make the view
-/// read-only in PostgreSQL.
+/// Gives the columns of a plain SELECT other names, unless that would change its meaning. A subquery around it would make the
+/// view read-only in PostgreSQL.
 fn rename_outputs(query: &mut Query, names: &[&String]) -> Option<()> {
     let (old, mut renamed) = (output_names(&query.body), query.clone());
     let SetExpr::Select(select) = &mut *renamed.body else { return None };
@@ -214,8 +214,8 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// Rewrites LIKE, IN and BETWEEN over `citext` with operators, which can be qualified. Without a search path, PostgreSQL would
-    /// silently choose the case-sensitive operators of `text`.
+    /// Rewrites LIKE, IN and BETWEEN over `citext` with operators, which can be qualified. Without a search path, PostgreSQL
+    /// would silently choose the case-sensitive operators of `text`.
     fn with_citext_operators(&self, expr: &Expr) -> Option<Expr> {
         use BinaryOperator::{And, Eq, GtEq, LtEq, PGLikeMatch};
         let (Expr::Like { expr: value, negated, .. }

@@ -27,8 +27,8 @@ pub enum Site {
     Body(Arc<Routine>),
 }
 
-/// Something that is dropped with an object that it needs. Dependents are dropped in the order of the variants, so that a table has no
-/// broken expression left when one of its columns goes.
+/// Something that is dropped with an object that it needs. Dependents are dropped in the order of the variants, so that a table
+/// has no broken expression left when one of its columns goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs)] // the variants are named after the objects
 pub enum Dependent {

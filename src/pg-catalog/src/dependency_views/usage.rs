@@ -1,5 +1,5 @@
-//! The views of `information_schema` that tell which relations, columns and functions a definition uses. As in PostgreSQL, they show
-//! only the uses of objects that the current role owns.
+//! The views of `information_schema` that tell which relations, columns and functions a definition uses. As in PostgreSQL, they
+//! show only the uses of objects that the current role owns.
 
 use super::needs_of;
 use crate::context::CatalogContext;

@@ -1,4 +1,5 @@
-//! The functions of the contrib extensions as objects of the catalogs, with oids and privileges. The analyser resolves their calls itself.
+//! The functions of the contrib extensions as objects of the catalogs, with oids and privileges. The analyser resolves their
+//! calls itself.
 
 use super::{PG_EXTENSION, extension};
 use crate::context::CatalogContext;
@@ -97,8 +98,8 @@ impl Member {
         BY_NAME.get(name).into_iter().flatten().copied()
     }
 
-    /// How well some arguments fit: the number of those with the type of their parameter, and then the number of those that are converted
-    /// to `text`, which is the preferred type. `None` if they do not fit.
+    /// How well some arguments fit: the number of those with the type of their parameter, and then the number of those that are
+    /// converted to `text`, which is the preferred type. `None` if they do not fit.
     fn closeness(&self, arguments: &[u32]) -> Option<(usize, usize)> {
         let required = self.routine.inputs().filter(|it| it.default.is_none()).count();
         let pairs = || arguments.iter().copied().zip(self.routine.input_types());
@@ -108,7 +109,8 @@ impl Member {
         fits.then(|| (exact, pairs().filter(|(_, to)| *to == type_oid(&SqlType::Text)).count()))
     }
 
-    /// `citext` overloads functions of pg_catalog such as `replace`, which take every call whose types would have to be converted.
+    /// `citext` overloads functions of pg_catalog such as `replace`, which take every call whose types would have to be
+    /// converted.
     fn is_chosen_over_built_in(&self, arguments: &[u32]) -> bool {
         let is_exact = |(from, to): (&u32, u32)| *from == to || *from == type_oid(&SqlType::Unknown);
         arguments.iter().any(|ty| extension_of(*ty) == Some(self.extension))
@@ -206,8 +208,8 @@ pub fn is_installed(database: &Database, name: &str) -> bool {
     Member::named(name).any(|it| it.schema(database).is_some())
 }
 
-/// Raises 42501 unless the role may execute the function of an extension that a call with these arguments means, if it means one. Where
-/// the types do not single out one function, the role needs EXECUTE on all that fit equally well.
+/// Raises 42501 unless the role may execute the function of an extension that a call with these arguments means, if it means one.
+/// Where the types do not single out one function, the role needs EXECUTE on all that fit equally well.
 pub fn require(access: &Access, name: &str, arguments: &[u32]) -> Result<()> {
     let overloads_built_in = rows_with("pg_proc", "proname", name).next().is_some();
     let candidates =

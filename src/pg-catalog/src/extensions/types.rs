@@ -1,4 +1,5 @@
-//! The rows of pg_type and pg_depend for the types of `citext` and `hstore`, which exist in a database that has installed their extension.
+//! The rows of pg_type and pg_depend for the types of `citext` and `hstore`, which exist in a database that has installed their
+//! extension.
 
 use super::{PG_EXTENSION, extension};
 use crate::context::CatalogContext;

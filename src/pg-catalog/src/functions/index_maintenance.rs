@@ -1,5 +1,5 @@
-//! The functions with which maintenance jobs bring brin and gin indexes up to date. These indexes have no summaries and no pending list,
-//! so the functions check their arguments and report that nothing was left to do.
+//! The functions with which maintenance jobs bring brin and gin indexes up to date. These indexes have no summaries and no
+//! pending list, so the functions check their arguments and report that nothing was left to do.
 
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Body, Returns, Value, find_index, int, missing, oid, text};

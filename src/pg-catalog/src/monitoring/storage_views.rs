@@ -1,4 +1,5 @@
-//! `quiver.tables`, `quiver.segments`, `quiver.indexes` and `quiver.jobs`: how the leader stores tables, and its background work on them.
+//! `quiver.tables`, `quiver.segments`, `quiver.indexes` and `quiver.jobs`: how the leader stores tables, and its background work
+//! on them.
 
 use super::nodes::{columns, known, number};
 use crate::context::CatalogContext;
@@ -187,7 +188,8 @@ pub(crate) fn indexes<'a>(
     })
 }
 
-/// For the oid of each index of a database: the searches that all nodes have rechecked, and the sum of the nodes' recalls, weighted by their searches.
+/// For the oid of each index of a database: the searches that all nodes have rechecked, and the sum of the nodes' recalls,
+/// weighted by their searches.
 fn rechecks(nodes: &[NodeMetrics], database_oid: &str) -> HashMap<String, (f64, f64)> {
     let mut sums: HashMap<String, (f64, f64)> = HashMap::new();
     for NodeMetrics { metrics, .. } in nodes {

@@ -1,5 +1,5 @@
-//! `has_table_privilege` and its relatives, and `pg_has_role`. An object that is given by an unknown name is an error, and one that is
-//! given by an unknown oid makes the result NULL.
+//! `has_table_privilege` and its relatives, and `pg_has_role`. An object that is given by an unknown name is an error, and one
+//! that is given by an unknown oid makes the result NULL.
 
 use super::acl_text::unrecognized;
 use super::protected;

@@ -9,8 +9,8 @@ use quiver_catalog::{
 };
 use quiver_types::catalog::fixed;
 
-/// Lists grants as the current role sees them. `WITH_PUBLIC` is false for the `role_…_grants` views, which leave out grants to PUBLIC
-/// that the role has not made itself.
+/// Lists grants as the current role sees them. `WITH_PUBLIC` is false for the `role_…_grants` views, which leave out grants to
+/// PUBLIC that the role has not made itself.
 struct Grants<'a, const WITH_PUBLIC: bool> {
     context: &'a CatalogContext,
     access: Access,

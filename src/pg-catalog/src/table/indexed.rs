@@ -1,4 +1,5 @@
-//! The system relations that describe definitions. Their rows are generated when a plan runs, and only for the objects that a lookup finds.
+//! The system relations that describe definitions. Their rows are generated when a plan runs, and only for the objects that a
+//! lookup finds.
 
 use crate::context::CatalogContext;
 use crate::context::fixed_rows::FixedRows;
@@ -26,7 +27,8 @@ pub(crate) type Keys = &'static [(&'static str, Key)];
 /// The number of rows for user objects that the planner assumes a relation to have.
 const TYPICAL_GENERATED_ROWS: usize = 10;
 
-/// The indexed columns of a relation that has generated rows. `None` if the relation describes the state of the server, not definitions.
+/// The indexed columns of a relation that has generated rows. `None` if the relation describes the state of the server, not
+/// definitions.
 pub(crate) fn keys_of(is_pg_catalog: bool, name: &str) -> Option<Keys> {
     use Key::{ConstraintName, Oid, OptionalOid, ReferencedOid, RelationName};
     Some(match (is_pg_catalog, name) {
@@ -113,7 +115,8 @@ impl IndexedRelation {
         self.key(lookup.column)?.objects(&self.context, lookup.keys)
     }
 
-    /// Whether a column of the fixed rows names the schema of the extension `vector`, and that schema or the extension has been dropped.
+    /// Whether a column of the fixed rows names the schema of the extension `vector`, and that schema or the extension has been
+    /// dropped.
     fn names_dropped_schema(&self, column: usize) -> bool {
         self.fixed.is_some()
             && self.columns[column].name.ends_with("namespace")

@@ -39,7 +39,8 @@ pub(super) enum Part {
 }
 
 impl<'a> Policies<'a> {
-    /// The permissive or the restrictive policies of a command, each with its condition. A policy without that condition is left out.
+    /// The permissive or the restrictive policies of a command, each with its condition. A policy without that condition is left
+    /// out.
     pub(super) fn of(
         &self,
         command: PolicyCommand,
@@ -172,8 +173,8 @@ impl<'a> Analyzer<'a> {
     }
 }
 
-/// The value of a subquery such as `(SELECT current_setting('app.tenant'))`. Policies for PostgreSQL are written so to have the call made
-/// only once. Without the subquery, a scan can evaluate the condition.
+/// The value of a subquery such as `(SELECT current_setting('app.tenant'))`. Policies for PostgreSQL are written so to have the
+/// call made only once. Without the subquery, a scan can evaluate the condition.
 fn value_of_trivial_subquery(expr: &Expr) -> Option<Expr> {
     let Expr::ScalarSubquery(subquery) = expr else { return None };
     let LogicalPlan::Projection(list) = subquery.subquery.as_ref() else { return None };

@@ -231,7 +231,8 @@ impl Binder {
         self.reads.requirements.add(None, Need::Routine(oid));
     }
 
-    /// Records that a column gets its default. A serial column needs a privilege on its sequence, and an identity column does not.
+    /// Records that a column gets its default. A serial column needs a privilege on its sequence, and an identity column does
+    /// not.
     pub fn use_default(&self, column: &Column) {
         if let Some(sequence) = column.default.as_ref().and_then(|default| default.sequence) {
             self.reads.requirements.add(None, Need::Sequence(sequence));

@@ -1,5 +1,5 @@
-//! Tables and views in a FROM clause. Every query reaches stored rows here, so this is where their privileges are recorded and their
-//! policies are added. Only the relation that the statement names counts, not the partitions below it.
+//! Tables and views in a FROM clause. Every query reaches stored rows here, so this is where their privileges are recorded and
+//! their policies are added. Only the relation that the statement names counts, not the partitions below it.
 
 use super::Viewpoint;
 use super::policies::Policies;
@@ -31,8 +31,8 @@ impl Binder {
         binder
     }
 
-    /// An unqualified name in a view, with the schema of the relation that it meant when the view was defined. Otherwise, any role that
-    /// may create a relation along the view's search path could have the view read that one.
+    /// An unqualified name in a view, with the schema of the relation that it meant when the view was defined. Otherwise, any
+    /// role that may create a relation along the view's search path could have the view read that one.
     pub(in crate::bind) fn as_defined(&self, name: &RelationName) -> Option<RelationName> {
         let reads = &self.viewpoint.defined_reads;
         if reads.is_empty() || name.schema.is_some() {

@@ -1,5 +1,6 @@
-//! Resolves the relation that a statement writes to. A write to a simple view goes to the table below it: the plan has that table's
-//! columns, and the statement sees the view's columns as expressions over them. A view with an INSTEAD OF trigger ends the descent.
+//! Resolves the relation that a statement writes to. A write to a simple view goes to the table below it: the plan has that
+//! table's columns, and the statement sees the view's columns as expressions over them. A view with an INSTEAD OF trigger ends
+//! the descent.
 
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{alias, columns, filter, project};
@@ -269,8 +270,8 @@ impl<'a> Analyzer<'a> {
         quiver_exec::behind_barrier(plan, qualifier.clone()).map_err(from_datafusion)
     }
 
-    /// Puts the views of the target over the relation at a position, which is its table. Returns the outermost relation, and the conditions
-    /// of the views with their levels, the innermost first.
+    /// Puts the views of the target over the relation at a position, which is its table. Returns the outermost relation, and the
+    /// conditions of the views with their levels, the innermost first.
     fn through_views(
         &mut self,
         target: &WriteTarget,

@@ -1,5 +1,5 @@
-//! The target of an INSERT, an UPDATE, a DELETE, a MERGE or a COPY FROM: the privileges that writing needs, and the checks that its policies make
-//! on rows. As in PostgreSQL, the SELECT policies apply too if the statement reads any column of its target.
+//! The target of an INSERT, an UPDATE, a DELETE, a MERGE or a COPY FROM: the privileges that writing needs, and the checks that
+//! its policies make on rows. As in PostgreSQL, the SELECT policies apply too if the statement reads any column of its target.
 
 use super::policies::{Part, Policies};
 use super::target::WriteTarget;
@@ -80,8 +80,8 @@ impl WriteTarget {
         Ok(checks)
     }
 
-    /// Raises an error unless the current role may COPY into these columns. Like PostgreSQL, it refuses a role that policies restrict,
-    /// unless the caller checks the rows against them.
+    /// Raises an error unless the current role may COPY into these columns. Like PostgreSQL, it refuses a role that policies
+    /// restrict, unless the caller checks the rows against them.
     pub fn check_copy(&self, columns: &[usize], checks_policies: bool) -> Result<()> {
         let &WriteTarget { ref table, ref binder, used: at, .. } = self;
         binder.reads.requirements.with_use(at, |used| used.inserted = Some(columns.to_vec()));
@@ -100,8 +100,8 @@ impl WriteTarget {
 }
 
 impl Analyzer<'_> {
-    /// Completes the analysis of an UPDATE that sets the columns `updated`, or of a DELETE, once all its clauses have been read. Returns
-    /// the plan of [`Self::rows_of`] without the target's hidden rows, and the checks over `row`.
+    /// Completes the analysis of an UPDATE that sets the columns `updated`, or of a DELETE, once all its clauses have been read.
+    /// Returns the plan of [`Self::rows_of`] without the target's hidden rows, and the checks over `row`.
     pub fn restrict_change(
         &mut self,
         plan: LogicalPlan,
@@ -131,8 +131,8 @@ impl Analyzer<'_> {
         Ok((plan, checks))
     }
 
-    /// The same for a MERGE, which inserts and updates some columns and may delete. It matches the rows that it may select, and fails for
-    /// those among them that it may not change.
+    /// The same for a MERGE, which inserts and updates some columns and may delete. It matches the rows that it may select, and
+    /// fails for those among them that it may not change.
     pub fn restrict_merge(
         &mut self,
         plan: LogicalPlan,

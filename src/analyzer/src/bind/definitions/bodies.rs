@@ -78,8 +78,8 @@ fn is_write(query: &Query) -> bool {
     matches!(*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
 }
 
-/// The column that the target of an assignment names, and the path to a part of it. The tree may have the whole target as a single word, so
-/// each field gets a position of its own that no other name has.
+/// The column that the target of an assignment names, and the path to a part of it. The tree may have the whole target as a
+/// single word, so each field gets a position of its own that no other name has.
 pub(super) fn located_path(target: &ObjectName) -> Result<(Ident, Vec<AccessExpr>)> {
     let (mut column, mut path) = assigned_path(target)?;
     column.span = idents(target).first().map_or(Span::empty(), |first| first.span);
@@ -307,7 +307,8 @@ impl Analyzer<'_> {
         Ok(at)
     }
 
-    /// Notes the names in the target of an assignment. Returns the position of its column, and the type of the assigned part if it is known.
+    /// Notes the names in the target of an assignment. Returns the position of its column, and the type of the assigned part if
+    /// it is known.
     fn assigned_part(&self, target: &ObjectName) -> Result<(usize, Option<SqlType>)> {
         let (column, path) = located_path(target)?;
         let at = self.assigned_column(&column)?;

@@ -1,7 +1,8 @@
 //! Finds the types of a definition's string constants, and gives new texts to those whose meaning would otherwise change.
 //!
-//! The analyser knows which texts it has read as values of which type, but not their positions, and the same text may be a date in one
-//! place and a plain string in another. The constants in question therefore get numbered marks, and the definition is analysed again.
+//! The analyser knows which texts it has read as values of which type, but not their positions, and the same text may be a date
+//! in one place and a plain string in another. The constants in question therefore get numbered marks, and the definition is
+//! analysed again.
 
 use super::Resolved;
 use crate::bind::context::Binder;
@@ -47,7 +48,8 @@ pub(super) fn with_renamed_labels(binder: &Binder, site: &Site, old: &Resolved, 
     })
 }
 
-/// The constants of a new definition that depend on the session's time zone, clock, DateStyle or IntervalStyle, as texts that do not.
+/// The constants of a new definition that depend on the session's time zone, clock, DateStyle or IntervalStyle, as texts that do
+/// not.
 pub(super) fn without_session(binder: &Binder, site: &Site, written: &Resolved) -> Texts {
     let elsewhere = |time_zone, now_us, date_order, spreads_sign| CastStyle {
         input: InputStyle { time_zone, now_us, date_order, spreads_sign },

@@ -1,5 +1,5 @@
-//! Spells out the fields of rows, so that a definition does not gain those that are added later. `(row).*` becomes `(row).a, (row).b`, and
-//! a join whose whole row is read becomes a subquery.
+//! Spells out the fields of rows, so that a definition does not gain those that are added later. `(row).*` becomes
+//! `(row).a, (row).b`, and a join whose whole row is read becomes a subquery.
 
 use super::Resolved;
 use super::notes::{Notes, Target, alias_and_place};
@@ -17,7 +17,8 @@ pub(super) fn spell_out(tree: &mut Expr, notes: &Notes) {
     let _ = tree.visit(&mut Expander(notes));
 }
 
-/// The tree with `LATERAL (SELECT * FROM a JOIN b) j` for each `(a JOIN b) j` whose whole row it reads, or `None` if it has no such join.
+/// The tree with `LATERAL (SELECT * FROM a JOIN b) j` for each `(a JOIN b) j` whose whole row it reads, or `None` if it has no
+/// such join.
 pub(super) fn with_joins_as_subqueries(definition: &Resolved) -> Option<Expr> {
     let Notes { uses, relations, .. } = &definition.notes;
     let rows = uses.iter().filter(|it| matches!(it.target, Target::Fields(_)));

@@ -1,5 +1,5 @@
-//! Finds the names in a definition that can be resolved without a scope: those of types and collations, and those of any object in a
-//! string constant.
+//! Finds the names in a definition that can be resolved without a scope: those of types and collations, and those of any object
+//! in a string constant.
 
 use super::printer::{implicit_names, named, qualified};
 use crate::bind::names::relations::relation_name;
@@ -156,7 +156,8 @@ struct Types<'a, F> {
     respell: F,
     /// The analyser looks the names in constants up along the session's path, so they always get their schemas.
     is_in_constant: bool,
-    /// For each SELECT that is being visited, the former names of its items that have no alias. A cast may name one after its type.
+    /// For each SELECT that is being visited, the former names of its items that have no alias. A cast may name one after its
+    /// type.
     output_names: Vec<Vec<Option<String>>>,
 }
 

@@ -20,7 +20,8 @@ use std::collections::{BTreeSet, HashMap};
 pub(in crate::bind) struct Notes {
     /// Each use of an object or a column, in the order of the analysis. Two texts with the same uses mean the same.
     pub(super) uses: Vec<Use>,
-    /// The primary keys by which the definition groups. They are not among the uses, because a whole row needs one for each of its columns.
+    /// The primary keys by which the definition groups. They are not among the uses, because a whole row needs one for each of
+    /// its columns.
     pub(super) keys: BTreeSet<Object>,
     pub(super) relations: Vec<NotedRelation>,
     /// The names that refer to a relation of the query, as a qualifier or as its whole row.
@@ -32,7 +33,8 @@ pub(in crate::bind) struct Notes {
     pub(super) expansions: HashMap<Span, Vec<String>>,
     /// The fields of composite values, the columns that a statement assigns, and the constraints that it names.
     pub(super) attributes: HashMap<Span, Object>,
-    /// The names that refer to parameters of a routine, each with its number, such as `$1`, and whether the name is that of a field.
+    /// The names that refer to parameters of a routine, each with its number, such as `$1`, and whether the name is that of a
+    /// field.
     pub(super) parameters: HashMap<Span, (String, bool)>,
     pub(super) calls: HashMap<Span, NotedCall>,
     /// The user-defined operators, by the positions of their operands.
@@ -60,7 +62,8 @@ pub(super) enum Target {
     /// A column that the catalog does not store, such as one of a subquery.
     Named(String),
     WholeRow,
-    /// The whole row of a join or a subquery, and the names of its fields. Unlike the row of a table, it does not gain or rename fields.
+    /// The whole row of a join or a subquery, and the names of its fields. Unlike the row of a table, it does not gain or rename
+    /// fields.
     Fields(Vec<String>),
     /// The columns that a row constructor fills by position. The definition does not need them, but they must keep their places.
     Positions(Vec<Object>),
@@ -150,8 +153,8 @@ impl Binder {
         }
     }
 
-    /// Whether a definition is being resolved. The definitions that it refers to are then not read, because a statement that renames an
-    /// object may not have rewritten them yet.
+    /// Whether a definition is being resolved. The definitions that it refers to are then not read, because a statement that
+    /// renames an object may not have rewritten them yet.
     pub(in crate::bind) fn is_resolving(&self) -> bool {
         self.notes.is_some()
     }

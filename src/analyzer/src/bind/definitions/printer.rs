@@ -1,5 +1,5 @@
-//! Writes the relations, columns and functions of a resolved definition with the names that they have after a change. The output columns
-//! of every query keep their names, so nothing that reads a query has to change with it.
+//! Writes the relations, columns and functions of a resolved definition with the names that they have after a change. The output
+//! columns of every query keep their names, so nothing that reads a query has to change with it.
 
 mod aliases;
 
@@ -309,8 +309,8 @@ impl Printer<'_> {
         Some(())
     }
 
-    /// Writes a parameter of a routine, or a field of one. All forms but the first have `$1` in place of its name, which a new column
-    /// could capture, or which has the routine's old name as its qualifier.
+    /// Writes a parameter of a routine, or a field of one. All forms but the first have `$1` in place of its name, which a new
+    /// column could capture, or which has the routine's old name as its qualifier.
     fn parameter(&self, expr: &mut Expr) -> Option<()> {
         let last = match expr {
             Expr::Identifier(name) => name,

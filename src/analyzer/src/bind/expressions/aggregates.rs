@@ -1,5 +1,5 @@
-//! Calls of aggregates. Those that the engine lacks are written in terms of others: the JSON aggregates collect values that are JSON
-//! already, and most ordered-set aggregates read a sorted array.
+//! Calls of aggregates. Those that the engine lacks are written in terms of others: the JSON aggregates collect values that are
+//! JSON already, and most ordered-set aggregates read a sorted array.
 
 use super::calls::Call;
 use super::declared_domains::address;

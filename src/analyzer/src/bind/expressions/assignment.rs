@@ -27,7 +27,8 @@ struct Whole<'a> {
 }
 
 impl Analyzer<'_> {
-    /// The value that a column of the target has before an update. As in PostgreSQL, changing a part of it needs no SELECT privilege.
+    /// The value that a column of the target has before an update. As in PostgreSQL, changing a part of it needs no SELECT
+    /// privilege.
     pub fn old_value(&self, target: &WriteTarget, column: &Column) -> Result<Expr> {
         let relation = self.scope.relations.iter().find(|it| it.used == Some(target.used));
         let relation = relation.ok_or_else(|| Error::internal("the target of a write is not in scope"))?;

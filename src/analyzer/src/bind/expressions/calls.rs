@@ -291,7 +291,8 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Records the privilege that a call of a built-in aggregate or window function needs. pgvector's `avg` and `sum` return the type that they take.
+    /// Records the privilege that a call of a built-in aggregate or window function needs. pgvector's `avg` and `sum` return the
+    /// type that they take.
     fn use_aggregate(&self, name: &str, value: &Expr) {
         let vector = self.typing().of(value).ok().filter(is_vector_like).map(|ty| [type_oid(&ty)]);
         self.binder.use_function(name, vector.as_ref().map(|it| &it[..]));

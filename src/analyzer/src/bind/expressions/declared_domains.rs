@@ -1,7 +1,8 @@
 //! Finds the domain that is the type of an expression.
 //!
-//! A plan has only base types, and so has the result of every operator. A domain survives in columns, casts, results of user-defined
-//! functions, and choices among values of that one domain. It matters to `pg_typeof`, and to the views and tables that a query defines.
+//! A plan has only base types, and so has the result of every operator. A domain survives in columns, casts, results of
+//! user-defined functions, and choices among values of that one domain. It matters to `pg_typeof`, and to the views and tables
+//! that a query defines.
 
 use super::bare;
 use super::calls::{arguments_of, plain_argument};

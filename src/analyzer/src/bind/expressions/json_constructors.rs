@@ -1,4 +1,5 @@
-//! SQL/JSON: `IS JSON`, and the constructors and aggregates, which become calls of `json_build_object`, `json_agg` and their relatives.
+//! SQL/JSON: `IS JSON`, and the constructors and aggregates, which become calls of `json_build_object`, `json_agg` and their
+//! relatives.
 
 use super::bare;
 use super::calls::plain_argument;

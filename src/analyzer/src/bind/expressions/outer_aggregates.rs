@@ -1,5 +1,5 @@
-//! An aggregate belongs to the innermost query level whose columns it reads. If that is an outer level, the aggregate is computed over
-//! the groups of that level, and the subquery reads the result as an outer column.
+//! An aggregate belongs to the innermost query level whose columns it reads. If that is an outer level, the aggregate is computed
+//! over the groups of that level, and the subquery reads the result as an outer column.
 
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{replace, subquery_of};

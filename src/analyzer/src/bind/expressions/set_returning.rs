@@ -126,7 +126,8 @@ fn all_items(mut array: Expr, typing: &Typing<'_>) -> Result<Expr> {
     Ok(array)
 }
 
-/// Joins the inner arrays of an array. DataFusion's `flatten` fails if only the labels of their items differ from the planned type.
+/// Joins the inner arrays of an array. DataFusion's `flatten` fails if only the labels of their items differ from the planned
+/// type.
 fn flattening(inner: SqlType) -> Function {
     Function::new(&format!("flatten {inner}"), Volatility::Immutable, inner, |args| {
         let outer = args.array(0).as_list::<i32>();

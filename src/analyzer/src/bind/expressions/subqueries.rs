@@ -119,8 +119,8 @@ impl Analyzer<'_> {
         self.distinct_subquery(plan)
     }
 
-    /// A scalar subquery. Equal ones run only once, so a volatile one that is repeated gets a name that no other has. In the clauses that
-    /// refer to the select list, it has to remain equal.
+    /// A scalar subquery. Equal ones run only once, so a volatile one that is repeated gets a name that no other has. In the
+    /// clauses that refer to the select list, it has to remain equal.
     fn distinct_subquery(&mut self, plan: LogicalPlan) -> Result<Expr> {
         let may_differ = matches!(self.scope.clause, Clause::Select | Clause::Update | Clause::Where);
         if !may_differ || quiver_exec::is_repeatable(&plan) || !plan.all_out_ref_exprs().is_empty() {
@@ -160,7 +160,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The array for `operand operator ANY (query)` or for ALL. It has only the extremes of the subquery's values if they decide the result.
+    /// The array for `operand operator ANY (query)` or for ALL. It has only the extremes of the subquery's values if they decide
+    /// the result.
     pub(super) fn compared_items(
         &mut self,
         operand: &Expr,

@@ -1,5 +1,5 @@
-//! The forms in which the engine takes subqueries. It joins IN and EXISTS where they are conditions on the rows of a filter; anywhere
-//! else IN is a comparison with an array, and EXISTS a count.
+//! The forms in which the engine takes subqueries. It joins IN and EXISTS where they are conditions on the rows of a filter;
+//! anywhere else IN is a comparison with an array, and EXISTS a count.
 
 use crate::bind::build::{
     UniqueNames, boxed, call, column, contains, filter, has_subquery, native, project, subquery,

@@ -1,5 +1,5 @@
-//! `TG_ARGV`, whose first subscript is 0. Arrays do not store a lower bound, so the subscripts that are written with this name, or that
-//! functions return for it, are shifted.
+//! `TG_ARGV`, whose first subscript is 0. Arrays do not store a lower bound, so the subscripts that are written with this name,
+//! or that functions return for it, are shifted.
 
 use super::bare;
 use super::calls::plain_argument;

@@ -1,5 +1,5 @@
-//! Resolves the functions and operators of arrays that may have several dimensions. A function that is not named here gets such an
-//! argument as an ordinary array, and thereby refuses a value of several dimensions.
+//! Resolves the functions and operators of arrays that may have several dimensions. A function that is not named here gets such
+//! an argument as an ordinary array, and thereby refuses a value of several dimensions.
 
 use crate::bind::build::contains;
 use crate::bind::operators::binary::binary;

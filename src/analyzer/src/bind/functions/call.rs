@@ -125,7 +125,7 @@ impl Typing<'_> {
                 Ok(called(func, [vec![today], resolve::arguments("age", args, self)?.args].concat()))
             }
             "pg_typeof" if args.first().is_some_and(is_untyped) => Ok(called(func, vec![null()])),
-            // The engine has one function for `substring` and `substr`, but PostgreSQL accepts patterns only in `substring`.
+            // `substring` and `substr` share one engine function, but PostgreSQL accepts patterns only in `substring`.
             _ if name == "substring" => resolved(name, func, args, self),
             own => resolved(own, func.clone(), args, self),
         }
@@ -178,8 +178,8 @@ fn over_plain_arrays(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>)
     };
     let args = args.into_iter().map(|arg| typing.with_own_scales(arg)).collect::<Result<Vec<_>>>()?;
     let types = typing.all_of(&args)?;
-    // The label of `varchar(3)` or `timestamp(0)` is lost where the engine adds an item to a single array. Two arrays of `varchar` are
-    // joined to a `text[]`, as in released versions.
+    // The label of `varchar(3)` or `timestamp(0)` is lost where the engine adds an item to a single array. Two arrays of
+    // `varchar` are joined to a `text[]`, as in released versions.
     let adds_item = gives_array && func.name() != "array_concat";
     let is_labelled = |ty: &SqlType| {
         needs_label(ty)

@@ -1,4 +1,5 @@
-//! `current_time`. Released versions gave it the type `time`, so it has that type wherever PostgreSQL takes no `time with time zone`.
+//! `current_time`. Released versions gave it the type `time`, so it has that type wherever PostgreSQL takes no
+//! `time with time zone`.
 
 use crate::bind::operators::binary::binary;
 use crate::bind::types::typing::Typing;

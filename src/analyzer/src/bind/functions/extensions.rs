@@ -11,7 +11,8 @@ use quiver_types::catalog::{Reach, can_coerce};
 use quiver_types::oids::type_oid;
 use quiver_types::without_modifier;
 
-/// The call of a function of `uuid-ossp`, `pgcrypto`, `fuzzystrmatch` or `pg_prewarm`, or `None` if no installed extension has the name.
+/// The call of a function of `uuid-ossp`, `pgcrypto`, `fuzzystrmatch` or `pg_prewarm`, or `None` if no installed extension has
+/// the name.
 pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
     let (schema, name) = split_schema(written);
     let has_pgcrypto = || is_installed("pgcrypto", schema, typing);
@@ -80,7 +81,8 @@ pub(super) fn arguments(
 }
 
 /// Whether an extension is installed, and in the schema that the call names, if it names one. The schema in a stored definition
-/// is not checked, because the extension may have moved, and because the expressions of indexes are compiled without their database.
+/// is not checked, because the extension may have moved, and because the expressions of indexes are compiled without their
+/// database.
 pub(super) fn is_installed(extension: &str, schema: Option<&str>, typing: &Typing<'_>) -> bool {
     let database = &typing.binder.database;
     if typing.is_stored {

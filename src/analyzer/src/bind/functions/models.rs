@@ -1,4 +1,5 @@
-//! Resolves the functions that call a model. They are in no table of functions, so that a user-defined function may have such a name.
+//! Resolves the functions that call a model. They are in no table of functions, so that a user-defined function may have such a
+//! name.
 
 use super::extensions::arguments;
 use crate::bind::build::call;

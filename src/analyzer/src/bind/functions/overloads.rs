@@ -1,4 +1,5 @@
-//! Resolves the functions and operators of the specialized types and of `timetz`: PostgreSQL's catalog gives the signature, which names the implementation.
+//! Resolves the functions and operators of the specialized types and of `timetz`: PostgreSQL's catalog gives the signature, which
+//! names the implementation.
 
 use super::resolve;
 use crate::bind::types::typing::Typing;

@@ -1,5 +1,5 @@
-//! The send functions of types, such as `int8send` and `vector_send`, which return a value in the binary format of the wire protocol,
-//! and `pg_column_size`, which measures that format.
+//! The send functions of types, such as `int8send` and `vector_send`, which return a value in the binary format of the wire
+//! protocol, and `pg_column_size`, which measures that format.
 
 use super::extensions::{argument_types, arguments};
 use crate::bind::build::call;

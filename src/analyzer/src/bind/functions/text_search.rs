@@ -1,7 +1,7 @@
 //! Resolves the functions and operators of full-text search, and the two operators of JSON paths, which share a symbol with them.
 //!
-//! A call without a configuration gets `get_current_ts_config()` as its first argument. That call alone is stable, so it is refused in an
-//! index, and a cached plan evaluates it once for each execution.
+//! A call without a configuration gets `get_current_ts_config()` as its first argument. That call alone is stable, so it is
+//! refused in an index, and a cached plan evaluates it once for each execution.
 
 mod inner_queries;
 

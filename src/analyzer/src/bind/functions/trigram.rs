@@ -1,7 +1,7 @@
 //! Resolves the functions and operators of the extensions `pg_trgm` and `unaccent`.
 //!
-//! `a % b` becomes `similarity(a, b) >= current_setting(…)`. The threshold is thereby an argument, which cached plans, cached filters,
-//! indexes and query nodes all treat as they treat any other setting in a condition.
+//! `a % b` becomes `similarity(a, b) >= current_setting(…)`. The threshold is thereby an argument, which cached plans, cached
+//! filters, indexes and query nodes all treat as they treat any other setting in a condition.
 
 use super::extensions::{argument_types, arguments, is_installed, split_schema};
 use super::resolve::undefined_function;

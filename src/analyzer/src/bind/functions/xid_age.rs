@@ -1,5 +1,5 @@
-//! `age(xid)` and `mxid_age(xid)`. Monitoring tools apply them to catalog columns such as `datfrozenxid`, which are 0 or NULL because
-//! no id wraps around. The `xmin` of a row does not count transactions, so it has no age.
+//! `age(xid)` and `mxid_age(xid)`. Monitoring tools apply them to catalog columns such as `datfrozenxid`, which are 0 or NULL
+//! because no id wraps around. The `xmin` of a row does not count transactions, so it has no age.
 
 use crate::bind::types::typing::Typing;
 use arrow::array::{AsArray, new_null_array};
@@ -26,8 +26,8 @@ pub(in crate::bind) fn call(name: &str, args: &[Expr], typing: &Typing<'_>) -> R
     Ok(Some(function.udf().call(args.to_vec())))
 }
 
-/// Whether a value has the name of a catalog column that holds an id. These columns have the type `text`, on which stored views and
-/// released programs depend, so the type does not tell.
+/// Whether a value has the name of a catalog column that holds an id. These columns have the type `text`, on which stored views
+/// and released programs depend, so the type does not tell.
 fn is_catalog_id(value: &Expr) -> bool {
     let endings = ["xid", "xmin", "transaction", "transactionid"];
     matches!(value, Expr::Column(column) | Expr::OuterReferenceColumn(_, column) if endings.iter().any(|it| column.name.ends_with(it)))

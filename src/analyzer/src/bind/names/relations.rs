@@ -45,7 +45,8 @@ pub fn relation_name(name: &ObjectName, database: &str) -> Result<RelationName> 
     }
 }
 
-/// The schema in which a name is looked up: the one that it has, or else the first along the search path with such a table or view.
+/// The schema in which a name is looked up: the one that it has, or else the first along the search path with such a table or
+/// view.
 fn schema_of(database: &Database, path: &[String], name: &RelationName) -> Option<u32> {
     let schemas = if name.schema.is_some() { name.schema.as_slice() } else { path };
     let mut ids = schemas.iter().filter_map(|schema| database.schema_named(schema)).map(|schema| schema.id);

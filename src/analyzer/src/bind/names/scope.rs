@@ -73,8 +73,8 @@ pub(in crate::bind) struct Relation {
     pub has_alias: bool,
     /// Whether an outer join may have no row of it.
     pub is_nullable: bool,
-    /// By position, the values that stand for columns: NULLs and parameters without a type, the select list of a view that is written to,
-    /// and the merged columns of `USING (…) AS alias`.
+    /// By position, the values that stand for columns: NULLs and parameters without a type, the select list of a view that is
+    /// written to, and the merged columns of `USING (…) AS alias`.
     pub untyped: Vec<(usize, Expr)>,
     /// Its position among the statement's requirements, if reading its columns needs a privilege.
     pub used: Option<usize>,
@@ -342,7 +342,7 @@ pub(in crate::bind) struct Cte {
     pub rows: AnalyzedQuery,
     /// Whether it stands for the rows of the previous step of a recursion.
     pub is_step: bool,
-    /// For a volatile query that is named once, the id by which it is shared if that place is evaluated repeatedly, and the number of
-    /// query levels around its definition.
+    /// For a volatile query that is named once, the id by which it is shared if that place is evaluated repeatedly, and the
+    /// number of query levels around its definition.
     pub once: Option<(u64, usize)>,
 }

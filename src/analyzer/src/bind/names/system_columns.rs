@@ -67,8 +67,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// A number that differs between the versions of a row, because each version has a row id of its own. The shards begin far apart, since
-/// a row can move between them. PostgreSQL reserves the transaction ids below 3.
+/// A number that differs between the versions of a row, because each version has a row id of its own. The shards begin far apart,
+/// since a row can move between them. PostgreSQL reserves the transaction ids below 3.
 fn version_number(shard: Expr, row: Expr) -> Expr {
     let start = shard % lit(1_i64 << 20) * lit(2_654_435_761_i64);
     labelled((start + row) % lit(i64::from(u32::MAX) - 2) + lit(3_i64), &SqlType::Oid)

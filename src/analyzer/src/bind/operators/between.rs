@@ -9,7 +9,8 @@ use datafusion::logical_expr::{Expr, Operator};
 use quiver_base::{Error, Result, SqlState};
 use quiver_types::is_vector_like;
 
-/// The largest operand, in nodes, that is copied into both comparisons. Without a limit, each nested BETWEEN would double the expression.
+/// The largest operand, in nodes, that is copied into both comparisons. Without a limit, each nested BETWEEN would double the
+/// expression.
 const COPIED_NODES_MAX: usize = 128;
 
 /// The limit for the few types that `between_once` cannot compare.

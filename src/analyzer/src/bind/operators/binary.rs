@@ -284,7 +284,8 @@ fn bits(typing: &Typing<'_>, left: Expr, op: Operator, right: Expr) -> Result<Ex
     if !is_integer(&a) || !is_integer(&b) {
         return Err(no_operator(&op.to_string(), &a, &b));
     }
-    // DataFusion cancels an operand that occurs twice (`n # n`, `a | (a & b)`), although it may be NULL. A mask of one value is safe.
+    // DataFusion cancels an operand that occurs twice (`n # n`, `a | (a & b)`), although it may be NULL. A mask of one value is
+    // safe.
     let is_mask = |mask: &Expr, value: &Expr| {
         matches!(mask, Expr::Literal(mask, _) if !mask.is_null()) && !matches!(value, Expr::BinaryExpr(_))
     };

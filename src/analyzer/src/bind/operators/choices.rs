@@ -191,7 +191,8 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
     Ok(if is_lost_in_choice(&ty) { labelled(case, &ty) } else { case })
 }
 
-/// Gives the numbers that a simple CASE compares one type. Otherwise each branch would need a copy of the operand, with a cast of its own.
+/// Gives the numbers that a simple CASE compares one type. Otherwise each branch would need a copy of the operand, with a cast of
+/// its own.
 fn with_type_of_numbers(
     operand: Expr,
     branches: &mut [(Box<Expr>, Box<Expr>)],
@@ -219,8 +220,8 @@ fn with_type_of_numbers(
     typing.cast(operand, &common)
 }
 
-/// Makes the operand of a simple CASE comparable with the value of each branch, and returns it. Returns `None` if the branches had to
-/// become comparisons of their own.
+/// Makes the operand of a simple CASE comparable with the value of each branch, and returns it. Returns `None` if the branches
+/// had to become comparisons of their own.
 fn compared_operand(
     operand: Expr,
     branches: &mut [(Box<Expr>, Box<Expr>)],

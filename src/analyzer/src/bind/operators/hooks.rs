@@ -6,8 +6,8 @@ use datafusion::logical_expr::Expr;
 use quiver_base::{Result, SqlType};
 use quiver_types::without_modifier;
 
-/// Returns the call that an operator stands for, or `None` if the operator is not one of the module's. It gets the symbol, the operands,
-/// and their types without modifiers.
+/// Returns the call that an operator stands for, or `None` if the operator is not one of the module's. It gets the symbol, the
+/// operands, and their types without modifiers.
 type Resolver = fn(&str, &[Expr; 2], &[SqlType; 2], &Typing<'_>) -> Result<Option<Expr>>;
 
 #[rustfmt::skip]

@@ -1,5 +1,5 @@
-//! `*=`, `*<` and their relatives, which compare rows by the binary forms of their fields. Equal values such as 1.0 and 1.00 differ for
-//! them, and fields need no operators of their own.
+//! `*=`, `*<` and their relatives, which compare rows by the binary forms of their fields. Equal values such as 1.0 and 1.00
+//! differ for them, and fields need no operators of their own.
 
 use super::records::check_alike;
 use crate::bind::build::call;

@@ -49,8 +49,8 @@ fn inexact(
     })
 }
 
-/// Whether a float is a constant that cannot make a sum overflow, because it is less than half the gap between the two largest floats.
-/// `1 - distance` therefore needs no check.
+/// Whether a float is a constant that cannot make a sum overflow, because it is less than half the gap between the two largest
+/// floats. `1 - distance` therefore needs no check.
 fn is_small(operand: &Expr) -> bool {
     match operand.as_literal() {
         Some(ScalarValue::Float64(Some(value))) => value.abs() < 1e290,

@@ -1,4 +1,5 @@
-//! ANY and ALL with an operator that is a function, as in `meta @> ANY (filters)`. The operator is applied to the value and each item.
+//! ANY and ALL with an operator that is a function, as in `meta @> ANY (filters)`. The operator is applied to the value and each
+//! item.
 
 use super::binary::binary;
 use crate::bind::build::call;

@@ -70,8 +70,8 @@ pub(in crate::bind) fn slice(value: Expr, lower: Expr, upper: Expr, typing: &Typ
     )
 }
 
-/// Whether subscripts in a row belong to the dimensions of an array, instead of each applying to the result of the one before. As in
-/// released versions, a single subscript of an array of arrays gives the inner array.
+/// Whether subscripts in a row belong to the dimensions of an array, instead of each applying to the result of the one before. As
+/// in released versions, a single subscript of an array of arrays gives the inner array.
 pub(in crate::bind) fn are_dimensions(ty: &SqlType, count: usize) -> bool {
     let has_own_subscripts = !is_nested(ty) && matches!(ty.leaf(), SqlType::Jsonb | SqlType::Name);
     is_multi(ty) || count > 1 && !has_own_subscripts && ty.with_any_dimensions().is_some()

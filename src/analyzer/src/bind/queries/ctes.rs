@@ -123,7 +123,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The rows of a WITH query for one place that reads it. A subquery may run for each outer row, and a recursive term for each step.
+    /// The rows of a WITH query for one place that reads it. A subquery may run for each outer row, and a recursive term for each
+    /// step.
     pub(super) fn with_query_rows(&self, at: usize) -> AnalyzedQuery {
         let Cte { rows, once, .. } = &self.ctes[at];
         let is_repeated = |(_, levels): &(u64, usize)| {
@@ -259,8 +260,9 @@ fn misplaced_reference(error: Error, query: &Query, name: &str) -> Error {
     Error::new(SqlState::INVALID_RECURSION, message)
 }
 
-/// The fields of both terms must be alike in all their metadata, so each gets its SQL type and nothing more. The logical fields do not
-/// tell whether that is so already: the operator of a union, and the value that replaces a parameter, can have further metadata.
+/// The fields of both terms must be alike in all their metadata, so each gets its SQL type and nothing more. The logical fields
+/// do not tell whether that is so already: the operator of a union, and the value that replaces a parameter, can have further
+/// metadata.
 fn with_plain_fields(term: LogicalPlan) -> Result<LogicalPlan> {
     let mut outputs = columns(&term);
     for (at, field) in term.schema().fields().iter().enumerate() {

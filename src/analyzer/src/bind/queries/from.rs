@@ -66,8 +66,8 @@ pub(in crate::bind) fn renamed(
     Ok(names)
 }
 
-/// Joins two items of a FROM list. In `t, unnest(t.ids) u JOIN other ON …` only the function is joined laterally, so that the join
-/// with `other` runs once and can use all conditions of the query.
+/// Joins two items of a FROM list. In `t, unnest(t.ids) u JOIN other ON …` only the function is joined laterally, so that the
+/// join with `other` runs once and can use all conditions of the query.
 fn cross_join(left: LogicalPlan, right: LogicalPlan) -> Result<LogicalPlan> {
     let reads_left = |plan| outer_columns(plan).iter().any(|column| left.schema().has_column(column));
     if let LogicalPlan::Join(rest) = &right

@@ -1,5 +1,5 @@
-//! GROUP BY, aggregates and HAVING. An expression is grouped if it equals a key after analysis. Where the primary key of a table is among
-//! the keys, its other columns have one value in a group and may be used as well.
+//! GROUP BY, aggregates and HAVING. An expression is grouped if it equals a key after analysis. Where the primary key of a table
+//! is among the keys, its other columns have one value in a group and may be used as well.
 
 use super::input_order::numbered_for;
 use super::set_returning::{has_set, lift_sets};
@@ -163,7 +163,8 @@ impl Analyzer<'_> {
             let is_in_all_sets = |key: &Expr| sets.iter().all(|set| set.iter().any(|at| keys[*at] == *key));
             let (relation, at) =
                 self.scope.owner(&column).ok_or_else(|| Error::internal("a column is not in scope"))?;
-            // The whole row of an outer-joined relation may be read if all its columns are keys. Its hidden column then needs no key.
+            // The whole row of an outer-joined relation may be read if all its columns are keys. Its hidden column then needs no
+            // key.
             let is_presence = column.name == PRESENT_COLUMN;
             if !is_presence {
                 let key = primary_key_among(relation, is_in_all_sets).filter(|_| !sets.is_empty());
@@ -265,7 +266,8 @@ impl Analyzer<'_> {
         if planned.iter().any(has_set) {
             input = lift_sets(input, &mut planned)?;
         }
-        // Where equal values differ in their bytes, the rows are grouped by a key, and an aggregate keeps the first value of each group.
+        // Where equal values differ in their bytes, the rows are grouped by a key, and an aggregate keeps the first value of each
+        // group.
         let (mut names, mut shown) = (UniqueNames::beside(&input), Vec::new());
         for (at, (value, key)) in planned.iter_mut().zip(keys).enumerate() {
             let ty = typing.of(key)?;

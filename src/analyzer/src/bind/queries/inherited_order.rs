@@ -1,8 +1,8 @@
 //! A query without ORDER BY returns the rows of a sorted subquery in that order, also if it joins them.
 //!
-//! SQL does not promise this, but PostgreSQL's plans usually give it, and programs rely on it: they join the result of a search with
-//! other tables, or put a LIMIT around a function that ends with ORDER BY. The engine reorders rows in joins and drops the sort below
-//! them. The subquery's keys are therefore carried up as hidden columns, and the outer query sorts by them. Rows that
+//! SQL does not promise this, but PostgreSQL's plans usually give it, and programs rely on it: they join the result of a search
+//! with other tables, or put a LIMIT around a function that ends with ORDER BY. The engine reorders rows in joins and drops the
+//! sort below them. The subquery's keys are therefore carried up as hidden columns, and the outer query sorts by them. Rows that
 //! have an order without a sort, such as those of a function, are numbered for this purpose (`positions.rs`).
 
 use super::positions::{
@@ -39,7 +39,8 @@ struct Carried {
     position: Option<Position>,
     /// Whether a join may have repeated a row.
     is_joined: bool,
-    /// The number of joins that pair each row with all rows of their other side. Sorting those would be costly, above all under a LIMIT.
+    /// The number of joins that pair each row with all rows of their other side. Sorting those would be costly, above all under a
+    /// LIMIT.
     products: usize,
 }
 
@@ -47,14 +48,15 @@ struct Carried {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     Sort,
-    /// The keys of DISTINCT ON. Only aggregates look for this order, because every join with such a query would need a sort for it.
+    /// The keys of DISTINCT ON. Only aggregates look for this order, because every join with such a query would need a sort for
+    /// it.
     DistinctKeys,
     Position,
 }
 
 impl Carried {
-    /// The order of a plan's rows, if it has to be restored for the query above that computes `exprs`. `is_needed` decides that for the
-    /// order of a sort.
+    /// The order of a plan's rows, if it has to be restored for the query above that computes `exprs`. `is_needed` decides that
+    /// for the order of a sort.
     fn of(
         rows: &LogicalPlan,
         exprs: &[Expr],
@@ -87,7 +89,8 @@ impl Carried {
     }
 }
 
-/// The rows of FROM and WHERE, and the order that they inherit if the engine would not keep it by itself. Its keys are added to `targets`.
+/// The rows of FROM and WHERE, and the order that they inherit if the engine would not keep it by itself. Its keys are added to
+/// `targets`.
 pub(super) fn inherited_order(
     rows: LogicalPlan,
     targets: &mut Targets,
@@ -121,7 +124,8 @@ pub(super) fn order_of_window(
     Ok(numbered(rows, Position::Listed)?.into_order(targets))
 }
 
-/// Rows with the keys of their inherited order as hidden columns, and the order by these. `calls` are the functions that take them.
+/// Rows with the keys of their inherited order as hidden columns, and the order by these. `calls` are the functions that take
+/// them.
 pub(super) fn with_sort_keys(rows: &LogicalPlan, calls: &[Expr]) -> Result<Option<(LogicalPlan, Vec<Sort>)>> {
     let carried = match carried(rows, Origin::DistinctKeys, false)? {
         None => Carried::of(rows, calls, |_| true)?,
@@ -199,8 +203,8 @@ fn with_distinct_keys(first: &DistinctOn) -> Result<Carried> {
 
 /// A join with a sorted lateral query, in the order of a nested loop: by the left row, and then by the keys of that query.
 ///
-/// Numbers for the left rows would keep conditions from reaching their tables. Unless those rows come from a list, the values that the query
-/// reads of them therefore stand for their position.
+/// Numbers for the left rows would keep conditions from reaching their tables. Unless those rows come from a list, the values
+/// that the query reads of them therefore stand for their position.
 fn with_lateral_order(pair: &Join, is_limited: bool) -> Result<Option<Carried>> {
     let (LogicalPlan::SubqueryAlias(named), Some(query)) = (pair.right.as_ref(), lateral_query(&pair.right))
     else {

@@ -1,5 +1,5 @@
-//! An aggregate or a window function over a sorted subquery takes its rows in that order, as in PostgreSQL. DataFusion drops such a
-//! sort, so the rows are numbered where they are sorted, and the function is ordered by the numbers.
+//! An aggregate or a window function over a sorted subquery takes its rows in that order, as in PostgreSQL. DataFusion drops such
+//! a sort, so the rows are numbered where they are sorted, and the function is ordered by the numbers.
 
 use super::inherited_order::{is_sort_key, with_sort_keys};
 use super::positions::has_lookup;

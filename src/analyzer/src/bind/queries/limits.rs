@@ -128,8 +128,8 @@ impl Analyzer<'_> {
         })
     }
 
-    /// The engine cannot run a subquery in a count, but a lateral query can take its counts from the row before it. So the counts become
-    /// the columns of a single row, to which the limited query is joined.
+    /// The engine cannot run a subquery in a count, but a lateral query can take its counts from the row before it. So the counts
+    /// become the columns of a single row, to which the limited query is joined.
     fn limited_by_subquery(&mut self, mut limit: Limit) -> Result<LogicalPlan> {
         let counts = limit.skip.iter().chain(&limit.fetch).enumerate();
         let counts: Vec<Expr> =

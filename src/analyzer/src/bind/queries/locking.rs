@@ -1,7 +1,7 @@
 //! FOR UPDATE and its kin: which scans of a query are locked, and where in its plan that happens.
 //!
-//! A clause also applies to the tables of the views and subqueries that it names. These pass their scans up to the query with the clause,
-//! so that only the rows which it returns are locked. One that limits, groups or unites rows locks them itself.
+//! A clause also applies to the tables of the views and subqueries that it names. These pass their scans up to the query with the
+//! clause, so that only the rows which it returns are locked. One that limits, groups or unites rows locks them itself.
 
 use crate::bind::analyzer::Analyzer;
 use datafusion::common::{Column, TableReference};
@@ -136,7 +136,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// The rows of a plan with the scans of this level locked. `are_returned` says that each of them becomes one row of the SELECT.
+    /// The rows of a plan with the scans of this level locked. `are_returned` says that each of them becomes one row of the
+    /// SELECT.
     pub(super) fn locked(&mut self, plan: LogicalPlan, are_returned: bool) -> LogicalPlan {
         let Locked { is_statement, is_unskipped, is_sorted, has_limit, .. } = self.scope.locked;
         let reader = LockReader {

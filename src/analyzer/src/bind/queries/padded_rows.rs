@@ -1,7 +1,7 @@
 //! Tells a row whose columns are all NULL from the row that an outer join has not found.
 //!
-//! The first is a value, as in `{"name": null}`, and the second is NULL. A relation without a column that is never NULL therefore gets a
-//! constant column below the join, if the statement may read its rows as whole values.
+//! The first is a value, as in `{"name": null}`, and the second is NULL. A relation without a column that is never NULL therefore
+//! gets a constant column below the join, if the statement may read its rows as whole values.
 
 use super::from::FromItem;
 use super::positions::lateral_query;

@@ -1,7 +1,7 @@
 //! Recognises the sources whose rows have an order without a sort, and the subqueries that would lose that order.
 //!
-//! PostgreSQL runs a correlated subquery for one row after the other, so `array_agg((SELECT …)) FROM unnest(…)` keeps the order of the
-//! array. Here such a subquery may become a hash join.
+//! PostgreSQL runs a correlated subquery for one row after the other, so `array_agg((SELECT …)) FROM unnest(…)` keeps the order
+//! of the array. Here such a subquery may become a hash join.
 
 use crate::bind::build::contains;
 use crate::bind::routines::callee_of;

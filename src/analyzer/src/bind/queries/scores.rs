@@ -39,8 +39,9 @@ pub(super) fn lift_scores(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<Logic
     Ok(plan)
 }
 
-/// Makes `row_number() OVER ()` count the rows of a search in the order of `key`, if that is a rising distance and the query has no other window.
-/// SQL leaves the order open. PostgreSQL numbers the rows as its index returns them, and programs take these numbers for ranks.
+/// Makes `row_number() OVER ()` count the rows of a search in the order of `key`, if that is a rising distance and the query has
+/// no other window. SQL leaves the order open. PostgreSQL numbers the rows as its index returns them, and programs take these
+/// numbers for ranks.
 pub(super) fn number_by_distance(exprs: &mut [Expr], key: &Sort, typing: &Typing<'_>) -> Result<()> {
     let is_window = |part: &Expr| matches!(part, Expr::WindowFunction(_));
     let mut windows = Vec::new();
@@ -62,16 +63,16 @@ fn is_distance(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if call.func.inner().is::<Distance>())
 }
 
-/// Whether a sort key is a distance of one column of a join. As a column of its own it can come from a search, so that neither the join
-/// nor the sort copies vectors.
+/// Whether a sort key is a distance of one column of a join. As a column of its own it can come from a search, so that neither
+/// the join nor the sort copies vectors.
 pub(super) fn is_distance_over_join(key: &Expr, input: &LogicalPlan) -> bool {
     contains(key, is_distance)
         && key.column_refs().len() == 1
         && input.exists(|node| Ok(matches!(node, LogicalPlan::Join(_)))).unwrap_or(false)
 }
 
-/// Tells the calls of `rrf` in a query its LIMIT and OFFSET, so that their default depth covers the rows that it returns. A query that
-/// only takes the best rows of a fusion in a subquery does the same for that call.
+/// Tells the calls of `rrf` in a query its LIMIT and OFFSET, so that their default depth covers the rows that it returns. A query
+/// that only takes the best rows of a fusion in a subquery does the same for that call.
 pub(super) fn with_limited_fusions(mut limit: Limit) -> Result<Limit> {
     let (Some(fetch), skip) = (limit.fetch.as_deref(), limit.skip.as_deref()) else { return Ok(limit) };
     let is_plain = |count: &Expr| !has_subquery(count) && !count.is_volatile();
@@ -110,7 +111,8 @@ fn keeps_best(condition: &Expr, plan: &LogicalPlan) -> bool {
         || is_negated_score(greater, plan) == Some(true) && is_constant(lesser)
 }
 
-/// Whether an expression over the columns of a plan is the negated result of `rrf` or that result itself; `None` if it is neither.
+/// Whether an expression over the columns of a plan is the negated result of `rrf` or that result itself; `None` if it is
+/// neither.
 fn is_negated_score(expr: &Expr, plan: &LogicalPlan) -> Option<bool> {
     match expr {
         Expr::Alias(alias) => is_negated_score(&alias.expr, plan),

@@ -1,6 +1,6 @@
-//! One SELECT. Its clauses are analysed in PostgreSQL's order. The plan is then built from the bottom up: FROM, WHERE, groups, HAVING,
-//! windows, set-returning functions, the output columns, DISTINCT, ORDER BY. A query that locks rows sorts them, locks them, and then
-//! computes its output columns.
+//! One SELECT. Its clauses are analysed in PostgreSQL's order. The plan is then built from the bottom up: FROM, WHERE, groups,
+//! HAVING, windows, set-returning functions, the output columns, DISTINCT, ORDER BY. A query that locks rows sorts them, locks
+//! them, and then computes its output columns.
 
 use super::inherited_order::{inherited_order, loses_order, order_of_window};
 use super::padded_rows::WholeRows;
@@ -200,8 +200,8 @@ impl Analyzer<'_> {
         self.scope.locked.has_limit && self.scope.relations.iter().any(|relation| has_index(&relation.source))
     }
 
-    /// Takes row locks and advisory locks in the order of the result, so that a limit leaves the later rows alone. If it sorts the rows
-    /// for that, it empties `order`.
+    /// Takes row locks and advisory locks in the order of the result, so that a limit leaves the later rows alone. If it sorts
+    /// the rows for that, it empties `order`.
     fn with_effects_in_order(
         &mut self,
         mut plan: LogicalPlan,

@@ -35,7 +35,8 @@ pub(super) fn lift_sets_in_order(plan: LogicalPlan, exprs: &mut [Expr]) -> Resul
     Ok((plan, keys))
 }
 
-/// `row_number() OVER ()`, marked as a number that only tells rows apart. A plan may then number just the rows that a limit needs.
+/// `row_number() OVER ()`, marked as a number that only tells rows apart. A plan may then number just the rows that a limit
+/// needs.
 fn row_identity() -> Expr {
     row_number_udwf().as_ref().clone().with_aliases([Properties::ROW_IDENTITY]).call(Vec::new())
 }

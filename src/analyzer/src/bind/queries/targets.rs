@@ -49,7 +49,8 @@ impl Output {
 }
 
 impl Targets {
-    /// Points the keys that count as constants to a real constant, so that their own targets are computed for each row of the result.
+    /// Points the keys that count as constants to a real constant, so that their own targets are computed for each row of the
+    /// result.
     pub(super) fn fix_constant_keys<'k>(&mut self, keys: impl Iterator<Item = &'k mut usize>) {
         for key in keys {
             if is_constant_as_key(&self.exprs[*key]) {

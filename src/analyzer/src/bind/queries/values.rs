@@ -33,7 +33,8 @@ impl Analyzer<'_> {
             }
         }
         let width = columns.len();
-        // DataFusion evaluates its own node while it plans, before a subquery has run or an outer row is there, and column by column.
+        // DataFusion evaluates its own node while it plans, before a subquery has run or an outer row is there, and column by
+        // column.
         let calls = columns.iter().flatten().map(Footprint::of).fold(Footprint::default(), Footprint::beside);
         let may_run_by_columns = width == 1 || !calls.has_conflict();
         let is_constant = may_run_by_columns
@@ -87,8 +88,8 @@ impl Analyzer<'_> {
         Ok(AnalyzedQuery { plan, names, untyped, collations, domains })
     }
 
-    /// The values of one row, in which `relation.*` stands for the relation's columns. A definition is stored with these columns spelled
-    /// out. One that still has the star is from an earlier release, for which it meant the whole row.
+    /// The values of one row, in which `relation.*` stands for the relation's columns. A definition is stored with these columns
+    /// spelled out. One that still has the star is from an earlier release, for which it meant the whole row.
     fn values_row(&mut self, items: &[ast::Expr]) -> Result<Vec<(Expr, Derivation)>> {
         let mut values = Vec::with_capacity(items.len());
         for item in items {

@@ -1,4 +1,5 @@
-//! Moves the calls of window functions out of expressions into plan nodes, one for each way in which the rows are partitioned and sorted.
+//! Moves the calls of window functions out of expressions into plan nodes, one for each way in which the rows are partitioned and
+//! sorted.
 
 use super::input_order::{numbered_for, without_numbers};
 use crate::bind::build::{UniqueNames, collect, column, position_among, replace};

@@ -1,6 +1,6 @@
-//! Calls of user-defined aggregates. Two generated PL/pgSQL functions run the aggregate's own: one folds an array of rows into the
-//! state, and the other turns the state into the result. A group's rows are collected first, and those of a window are folded as they
-//! enter its frame.
+//! Calls of user-defined aggregates. Two generated PL/pgSQL functions run the aggregate's own: one folds an array of rows into
+//! the state, and the other turns the state into the result. A group's rows are collected first, and those of a window are folded
+//! as they enter its frame.
 
 use super::RoutineCall;
 use crate::bind::analyzer::Analyzer;
@@ -94,8 +94,8 @@ impl Generator<'_> {
         Callee { parameters: types, ..Callee::new(Arc::new(routine), CallKind::Value, result.clone()) }
     }
 
-    /// The function of the state, an array of rows, and whether the state has yet to get its first value. For DISTINCT, equal rows
-    /// must be neighbours.
+    /// The function of the state, an array of rows, and whether the state has yet to get its first value. For DISTINCT, equal
+    /// rows must be neighbours.
     fn fold(&self, rows: SqlType, is_distinct: bool) -> Callee {
         let (inputs, mut steps) = (self.input_names(), String::new());
         let fields = || inputs.iter().zip(1..);

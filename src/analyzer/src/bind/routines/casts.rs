@@ -1,7 +1,7 @@
 //! Applies the casts that CREATE CAST has defined.
 //!
-//! An implicit cast is considered only for an operator or a call that has no match without it. A new cast therefore never makes a working
-//! statement ambiguous, and the rules for built-in types need not know the database.
+//! An implicit cast is considered only for an operator or a call that has no match without it. A new cast therefore never makes a
+//! working statement ambiguous, and the rules for built-in types need not know the database.
 
 use super::RoutineCall;
 use super::types::callee_with;
@@ -34,7 +34,8 @@ impl Typing<'_> {
         self.defined_casts().next().is_some()
     }
 
-    /// Converts a value to a type without its modifier, if a user-defined cast does so in this context. Returns any other value as it is.
+    /// Converts a value to a type without its modifier, if a user-defined cast does so in this context. Returns any other value
+    /// as it is.
     pub(in crate::bind) fn with_defined_cast(
         &self,
         value: Expr,
@@ -88,8 +89,8 @@ impl Typing<'_> {
         Ok(binder.invocation(RoutineCall { callee, args, outputs: Vec::new() }, CallKind::Value))
     }
 
-    /// The arguments of a call that has no match, with the fewest implicit casts that give it one. `parameters` returns the types that
-    /// the best match takes for arguments of some types.
+    /// The arguments of a call that has no match, with the fewest implicit casts that give it one. `parameters` returns the types
+    /// that the best match takes for arguments of some types.
     pub(super) fn with_implicit_casts(
         &self,
         args: &[Expr],

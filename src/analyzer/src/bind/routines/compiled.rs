@@ -1,5 +1,6 @@
 //! Compiles an IMMUTABLE function that an index calls into a function over whole batches. Storage computes index keys on its own
-//! threads, where there is no session for the interpreter. Queries get the same function, by which the planner recognises the index.
+//! threads, where there is no session for the interpreter. Queries get the same function, by which the planner recognises the
+//! index.
 
 use super::RoutineCall;
 use super::inline::only_expression;

@@ -1,5 +1,5 @@
-//! Replaces the call of an SQL function with its body, so that the planner sees one query. A call that cannot be inlined, for whatever
-//! reason, is left to the interpreter, which also reports any error in the body.
+//! Replaces the call of an SQL function with its body, so that the planner sees one query. A call that cannot be inlined, for
+//! whatever reason, is left to the interpreter, which also reports any error in the body.
 
 use super::RoutineCall;
 use super::types::result_columns;

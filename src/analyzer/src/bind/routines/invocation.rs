@@ -39,7 +39,8 @@ impl Binder {
         self.invocation_with(call, kind, false)
     }
 
-    /// Whether a STABLE function may read a setting that an earlier part of the statement changes, and so cannot run once in advance.
+    /// Whether a STABLE function may read a setting that an earlier part of the statement changes, and so cannot run once in
+    /// advance.
     pub(super) fn must_see_new_setting(&self, routine: &Routine) -> bool {
         routine.volatility == RoutineVolatility::Stable
             && self.functions.has_changed_setting()
@@ -55,10 +56,11 @@ impl Binder {
             self.functions.note_changed_setting();
         }
         let is_for_each_row = is_for_each_row || self.must_see_new_setting(routine);
-        // A stable call with constant arguments is evaluated during planning, so that an index can use its value. Every other call counts
-        // as volatile, which keeps it out of storage's threads and of the filter cache.
+        // A stable call with constant arguments is evaluated during planning, so that an index can use its value. Every other
+        // call counts as volatile, which keeps it out of storage's threads and of the filter cache.
         let varies = |arg: &Expr| arg.any_column_refs() || arg.contains_outer() || has_subquery(arg);
-        // Planning also evaluates branches that are not taken, and tries a failed call again, so a recursion would take exponential time.
+        // Planning also evaluates branches that are not taken, and tries a failed call again, so a recursion would take
+        // exponential time.
         let may_recurse = self.nesting >= super::inline::NESTING_MAX
             || self.site.as_ref().is_some_and(|site| site.callers.lock().contains(&routine.oid));
         let volatility = if routine.is_volatile() || is_for_each_row || may_recurse || args.iter().any(varies)
@@ -86,8 +88,9 @@ impl Binder {
 }
 
 impl Analyzer<'_> {
-    /// A call that returns one value. PostgreSQL calls a STABLE function for each row of a result, and some that generate tokens or
-    /// hashes rely on that. In a condition it calls the function once if an index takes the value, so there the call stays a constant.
+    /// A call that returns one value. PostgreSQL calls a STABLE function for each row of a result, and some that generate tokens
+    /// or hashes rely on that. In a condition it calls the function once if an index takes the value, so there the call stays a
+    /// constant.
     pub(super) fn value_invocation(&self, call: RoutineCall) -> Expr {
         use Clause::{
             AggregateArgument, Default, Returning, Select, Transform, Update, Values, WindowArgument,
@@ -170,8 +173,8 @@ fn may_change(expr: &Expr) -> bool {
     }
 }
 
-/// Whether an expression differs between rows only because a STABLE function in it draws values. PostgreSQL takes it for a constant when
-/// it groups or sorts by it, and still calls the function for each row of the result.
+/// Whether an expression differs between rows only because a STABLE function in it draws values. PostgreSQL takes it for a
+/// constant when it groups or sorts by it, and still calls the function for each row of the result.
 pub(in crate::bind) fn is_constant_as_key(expr: &Expr) -> bool {
     let is_stable_call = |part: &Expr| callee_of(part).is_some_and(|(it, _)| !it.routine.is_volatile());
     let varies = |part: &Expr| match part {

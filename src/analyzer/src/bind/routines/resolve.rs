@@ -1,4 +1,5 @@
-//! Chooses among the user-defined routines of a name, and arranges named, variadic and omitted arguments by the chosen one's parameters.
+//! Chooses among the user-defined routines of a name, and arranges named, variadic and omitted arguments by the chosen one's
+//! parameters.
 
 use super::RoutineCall;
 use super::types::callee_with;
@@ -89,7 +90,8 @@ impl Analyzer<'_> {
             return Ok(None);
         }
         let name = relation_name(written, &database.name)?;
-        // Definitions in the catalog name these functions with their schemas, so that no function created later can take over a call.
+        // Definitions in the catalog name these functions with their schemas, so that no function created later can take over a
+        // call.
         let is_stored = self.is_stored || self.variables().is_some_and(|it| it.is_stored);
         // The target of ON CONFLICT is analysed like the index that it names, but is written by the client.
         let is_stored = is_stored
@@ -219,8 +221,8 @@ impl Analyzer<'_> {
         Ok(given)
     }
 
-    /// A `refcursor` is carried as text, so types cannot tell overloads for the two apart. Among such overloads, keeps the one that
-    /// takes a `refcursor` for exactly the arguments that are cursor variables, if there is one.
+    /// A `refcursor` is carried as text, so types cannot tell overloads for the two apart. Among such overloads, keeps the one
+    /// that takes a `refcursor` for exactly the arguments that are cursor variables, if there is one.
     fn prefer_by_cursors(&self, candidates: &mut Vec<Candidate>, args: &[Argument], types: &[SqlType]) {
         if !candidates.iter().any(|(routine, _)| routine.types().any(|ty| ty == Routine::REFCURSOR)) {
             return;
@@ -336,8 +338,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Whether the expression belongs to a table, or is evaluated without a check of the statement's requirements. The interpreter then
-    /// checks the privilege when it is called.
+    /// Whether the expression belongs to a table, or is evaluated without a check of the statement's requirements. The
+    /// interpreter then checks the privilege when it is called.
     pub(super) fn is_checked_at_call(&self) -> bool {
         matches!(
             self.scope.clause,

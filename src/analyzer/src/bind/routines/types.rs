@@ -1,4 +1,5 @@
-//! The types of parameters, results and variables: from their names to the oids that the catalog stores, and from these to SQL types.
+//! The types of parameters, results and variables: from their names to the oids that the catalog stores, and from these to SQL
+//! types.
 
 use crate::bind::reads::Relation;
 use crate::bind::statement::shown_type;
@@ -104,7 +105,8 @@ impl Binder {
         }
     }
 
-    /// As [`Self::referenced_type`], for a variable. It may also have the row type of a system catalog, which is an anonymous record.
+    /// As [`Self::referenced_type`], for a variable. It may also have the row type of a system catalog, which is an anonymous
+    /// record.
     pub fn variable_type(&self, reference: &TypeReference) -> Result<(u32, Option<SqlType>)> {
         self.referenced_type(reference).or_else(|error| {
             let TypeReference::Named(DataType::Custom(name, _)) = reference else { return Err(error) };

@@ -25,7 +25,8 @@ pub(super) fn variadic_array(arg: &FunctionArg) -> Option<&ast::Expr> {
     }
 }
 
-/// Calls a function for each row with the items of an array, which is the last argument. Only `format` has another argument before it.
+/// Calls a function for each row with the items of an array, which is the last argument. Only `format` has another argument
+/// before it.
 fn spread(function: Arc<ScalarUDF>, item: &SqlType, returns: SqlType) -> Function {
     let [text, item, result] = [&SqlType::Text, item, &returns].map(|ty| Arc::new(ty.field("", true)));
     let options = Arc::new(ConfigOptions::default());

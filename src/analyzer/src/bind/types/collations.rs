@@ -183,8 +183,9 @@ pub(in crate::bind) fn is_collatable(ty: &SqlType) -> bool {
 }
 
 impl Binder {
-    /// The collation that a COLLATE clause names for a value of a type; 42804 if the type has none, and 42704 if there is no such collation.
-    /// A nondeterministic one is refused, because groups, keys and the bodies of functions would compare such a value by its bytes.
+    /// The collation that a COLLATE clause names for a value of a type; 42804 if the type has none, and 42704 if there is no such
+    /// collation. A nondeterministic one is refused, because groups, keys and the bodies of functions would compare such a value
+    /// by its bytes.
     pub fn collation(&self, name: &ObjectName, ty: &SqlType) -> Result<Collation> {
         if !is_collatable(ty) {
             let message = format!("collations are not supported by type {}", without_modifier(ty));

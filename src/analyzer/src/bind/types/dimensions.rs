@@ -1,5 +1,5 @@
-//! Where arrays of several dimensions meet other values. A [`SqlType::MultiArray`] takes the place of an ordinary array type as soon as a
-//! value may have other dimensions than that type has.
+//! Where arrays of several dimensions meet other values. A [`SqlType::MultiArray`] takes the place of an ordinary array type as
+//! soon as a value may have other dimensions than that type has.
 
 use super::casts::cast_expr;
 use super::typing::Typing;
@@ -78,8 +78,9 @@ impl Typing<'_> {
         })
     }
 
-    /// The `int2vector` or `oidvector` that an array was cast from, if a subscript of it is a constant or a parameter. Such an array counts from 0 too,
-    /// which its type cannot express. A computed subscript usually comes from the array's bounds, and these count from 1.
+    /// The `int2vector` or `oidvector` that an array was cast from, if a subscript of it is a constant or a parameter. Such an
+    /// array counts from 0 too, which its type cannot express. A computed subscript usually comes from the array's bounds, and
+    /// these count from 1.
     pub(in crate::bind) fn cast_vector(&self, array: &Expr, subscript: &Expr) -> Result<Option<Expr>> {
         let operand = match array {
             _ if !matches!(subscript, Expr::Literal(..) | Expr::Placeholder(_)) => return Ok(None),
@@ -94,7 +95,8 @@ impl Typing<'_> {
         }
     }
 
-    /// A [`SqlType::MultiArray`] as an ordinary array, which fails for a value of several dimensions. Other values stay as they are.
+    /// A [`SqlType::MultiArray`] as an ordinary array, which fails for a value of several dimensions. Other values stay as they
+    /// are.
     pub(in crate::bind) fn one_dimensional(&self, value: Expr) -> Result<Expr> {
         match self.of(&value)? {
             SqlType::MultiArray(item) => self.cast(value, &SqlType::Array(item)),

@@ -39,8 +39,8 @@ impl DomainChecks {
 
     /// Compiles the conditions of a type, if it has domains. `declared` is its oid if it is a domain or an array of one.
     ///
-    /// The row type of a table has none here. Its values mostly come from the table, whose rows need not fulfil a condition that is
-    /// NOT VALID or that depends on the time. Casts check the rows that they build.
+    /// The row type of a table has none here. Its values mostly come from the table, whose rows need not fulfil a condition that
+    /// is NOT VALID or that depends on the time. Casts check the rows that they build.
     pub fn of(binder: &Binder, ty: &SqlType, declared: Option<u32>) -> Result<Option<DomainChecks>> {
         let (database, mut parts) = (&binder.database, Vec::new());
         match ty {
@@ -63,7 +63,8 @@ impl DomainChecks {
         Ok((own.is_some() || !parts.is_empty()).then(|| DomainChecks { ty: ty.clone(), own, parts }))
     }
 
-    /// Compiles the conditions of the columns of a table's row type, or of an array of such rows. Other types have those of [`Self::of`].
+    /// Compiles the conditions of the columns of a table's row type, or of an array of such rows. Other types have those of
+    /// [`Self::of`].
     pub(in crate::bind) fn of_new_value(
         binder: &Binder,
         ty: &SqlType,
@@ -84,8 +85,9 @@ impl DomainChecks {
         Ok((!parts.is_empty()).then(|| DomainChecks { ty: ty.clone(), own: None, parts }))
     }
 
-    /// Compiles the conditions that the columns of every stored row of a table fulfil, if `ty` is its row type. A variable can be checked
-    /// against these wherever its values come from. The others are NOT VALID, or may have changed their result since a row was stored.
+    /// Compiles the conditions that the columns of every stored row of a table fulfil, if `ty` is its row type. A variable can be
+    /// checked against these wherever its values come from. The others are NOT VALID, or may have changed their result since a
+    /// row was stored.
     pub fn of_stored_row(binder: &Binder, ty: &SqlType) -> Result<Option<DomainChecks>> {
         if ty.is_array() || table_of(binder, ty).is_none() {
             return Ok(None);

@@ -92,7 +92,8 @@ fn own_sum(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Arc<
     })
 }
 
-/// Adapts an aggregate to values that are compared by a key: `min` and `max` order by that key, and `count(DISTINCT …)` counts keys.
+/// Adapts an aggregate to values that are compared by a key: `min` and `max` order by that key, and `count(DISTINCT …)` counts
+/// keys.
 pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Typing<'_>) -> Result<Expr> {
     // When DataFusion evaluates DISTINCT itself, the sort keys must be the aggregate's arguments.
     if !function.params.distinct || is_collected(function.func.name()) {

@@ -24,8 +24,8 @@ impl Params {
         Params { types: Mutex::new(declared.to_vec()), ..Params::default() }
     }
 
-    /// Parameters that stand for constants, and so are never NULL. Like a string literal, one without a declared type gets its type
-    /// anew at each use.
+    /// Parameters that stand for constants, and so are never NULL. Like a string literal, one without a declared type gets its
+    /// type anew at each use.
     pub fn for_constants(declared: &[Option<SqlType>]) -> Params {
         Params { constants: Some(declared.to_vec()), ..Params::new(declared) }
     }

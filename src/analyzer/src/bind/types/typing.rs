@@ -255,7 +255,8 @@ impl Typing<'_> {
         cast_expr(expr, &from, to, CastContext::Explicit, style)
     }
 
-    /// Numerics, arrays of them and arrays of times, in the type in which each value has its own scale. Other values stay as they are.
+    /// Numerics, arrays of them and arrays of times, in the type in which each value has its own scale. Other values stay as they
+    /// are.
     pub(crate) fn with_own_scales(&self, expr: Expr) -> Result<Expr> {
         match self.of(&expr)? {
             ty if rounds_by_modifier(&ty) => self.cast(expr, &without_modifier(&ty)),

@@ -44,7 +44,8 @@ pub(super) fn key_definition(table: &Table) -> Option<String> {
     Some(format!("{strategy} ({})", keys.join(", ")))
 }
 
-/// A value as a constant. Times are shown as `style` says. `with_type` adds a cast wherever the constant alone would have another type.
+/// A value as a constant. Times are shown as `style` says. `with_type` adds a cast wherever the constant alone would have another
+/// type.
 fn constant(value: &BoundValue, ty: &SqlType, style: &CastStyle, with_type: bool) -> String {
     let restyled = || {
         let stored: ArrayRef = Arc::new(StringArray::from(vec![value.text.as_str()]));
@@ -107,7 +108,8 @@ pub(crate) fn bound_text(context: &CatalogContext, table: &Table) -> Option<Stri
     })
 }
 
-/// `pg_get_partition_constraintdef`: the conditions of all levels above a partition, from the root down. `None` if there are none.
+/// `pg_get_partition_constraintdef`: the conditions of all levels above a partition, from the root down. `None` if there are
+/// none.
 pub(super) fn constraint_definition(context: &CatalogContext, table: &Table) -> Option<String> {
     let (style, mut conditions, mut partition) = (session_style(context), Vec::new(), table);
     for parent in context.database.ancestors(table) {
@@ -245,7 +247,8 @@ impl Level<'_> {
         conditions
     }
 
-    /// Compares the keys from `first` on with one bound, in lexicographic order. The operator for a key depends on the edge after it.
+    /// Compares the keys from `first` on with one bound, in lexicographic order. The operator for a key depends on the edge after
+    /// it.
     fn of_edges(
         &self,
         edges: &[RangeEdge],

@@ -75,7 +75,8 @@ pub(super) fn listed<T>(items: impl IntoIterator<Item = T>, text: impl FnMut(T) 
     items.into_iter().map(text).collect::<Vec<_>>().join(", ")
 }
 
-/// A type, unless the session would find another one under its name. Constants then get no cast, and take their type from the column.
+/// A type, unless the session would find another one under its name. Constants then get no cast, and take their type from the
+/// column.
 fn nameable(context: &CatalogContext, ty: &SqlType) -> Option<SqlType> {
     let is_found = |oid| regtype(context, &ty.leaf().to_string()).is_ok_and(|found| found == Some(oid));
     enum_within(ty).is_none_or(is_found).then(|| ty.clone())

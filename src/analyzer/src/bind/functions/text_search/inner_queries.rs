@@ -1,5 +1,5 @@
-//! Runs the queries that `ts_stat` and `ts_rewrite` are given as text. They are analysed when the function is called, as statements of the
-//! current role, so privileges and policies apply to them.
+//! Runs the queries that `ts_stat` and `ts_rewrite` are given as text. They are analysed when the function is called, as
+//! statements of the current role, so privileges and policies apply to them.
 
 use crate::bind::context::Binder;
 use arrow::array::RecordBatch;
