@@ -54,7 +54,7 @@ pub struct WrittenRows {
     pub versions: [ArrayRef; 2],
     /// Set if the rows were written by turns with those of the neighbouring entries.
     pub packed: Option<Packed>,
-    /// For the rows, unless they are in a mapped file.
+    /// The memory reserved for the rows, unless they are in a mapped file.
     pub memory: Arc<Reservation>,
 }
 
@@ -82,7 +82,8 @@ pub struct Event {
     pub _memory: Arc<Reservation>,
 }
 
-/// What may have violated a constraint. Keys are one array a column of the foreign key, in its order, without NULLs.
+/// A change that may have violated a constraint. Keys have one array for each column of the foreign key, in its order, without
+/// NULLs.
 #[derive(Clone, Debug)]
 pub enum Change {
     /// Rows refer to keys that did not exist when the rows were written.

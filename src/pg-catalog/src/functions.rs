@@ -335,7 +335,7 @@ fn obj_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
     Ok(comment(context, class, object, 0).map_or(Value::Null, Value::Text))
 }
 
-/// Of the shared objects, databases and roles have comments. Each stores its own.
+/// Among the shared objects, only databases and roles have comments. Each stores its own.
 fn shobj_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     if let (Some(role), Some("pg_authid")) = (oid(args, 0), text(args, 1)) {
         let comment = context.catalog.roles.get(&role).and_then(|role| role.comment.clone());

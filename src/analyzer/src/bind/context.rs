@@ -87,7 +87,7 @@ pub struct Binder {
     pub(super) site: Option<Arc<CallSite>>,
     /// The variables in scope, if the statement is part of such a function.
     pub variables: Option<Arc<Variables>>,
-    /// What the names stand for, if a definition is being resolved.
+    /// The objects that the names refer to, if a definition is being resolved.
     pub(super) notes: Option<Arc<Mutex<Notes>>>,
 }
 

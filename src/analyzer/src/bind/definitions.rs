@@ -141,7 +141,7 @@ impl Binder {
         self.for_site(site).resolve_text(site, sql, true)
     }
 
-    /// What the catalog records of a stored definition, or `None` if it does not resolve.
+    /// The catalog's record of a stored definition, or `None` if the definition does not resolve.
     pub fn resolution(&self, site: &Site, sql: &str) -> Option<Resolution> {
         let resolved = self.resolve(site, sql).ok()?;
         let mut objects = resolved.needs();
@@ -262,7 +262,7 @@ impl Binder {
     }
 }
 
-/// What the system catalogs need to show the dependencies of definitions.
+/// The resolver with which the system catalogs show the dependencies of definitions.
 pub fn resolver(engine: &Arc<Engine>) -> Arc<dyn Resolver> {
     Arc::new(OfCatalogs(engine.clone()))
 }

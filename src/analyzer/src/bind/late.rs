@@ -56,7 +56,7 @@ impl LateBinder {
         &self.style
     }
 
-    /// What a cached plan needs in order to see the same rows.
+    /// The context that a cached plan needs in order to see the same rows.
     pub fn query_context(&self) -> &Arc<QueryContext> {
         &self.context
     }

@@ -64,7 +64,7 @@ pub struct Callee {
 pub enum CallKind {
     /// As a function that returns one value.
     Value,
-    /// For an array of rows of the [row type](Callee::row_type).
+    /// As a function that returns an array of rows of the [row type](Callee::row_type).
     Rows,
     /// By a trigger.
     Trigger,

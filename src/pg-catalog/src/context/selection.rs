@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// A name of at least this many bytes may have been truncated to fit into 63.
 pub(crate) const CUT_NAME_BYTES_MIN: usize = 60;
 
-/// What the values of an indexed column stand for.
+/// The meaning of the values of an indexed column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Key {
     /// The oid of the object to which the row belongs, or of a part of that object.

@@ -20,7 +20,7 @@ pub(crate) fn listed(context: &CatalogContext, oid: u32) -> Option<Arc<Routine>>
     context.database.routines.get(oid).cloned().or_else(|| Member::of(oid)?.listed(&context.database))
 }
 
-/// Those with this name in some schemas, in the order of these schemas.
+/// The listed routines with this name in `schemas`, in the order of these schemas.
 fn listed_along(context: &CatalogContext, schemas: &[u32], name: &str) -> Vec<Arc<Routine>> {
     let named = context
         .database

@@ -112,7 +112,7 @@ pub(super) fn with_casts(
     has_casts.then_some(tree)
 }
 
-/// What `answer` says of each constant, given its text and its type.
+/// The results of `answer` for each constant, given its text and its type.
 fn found<T>(
     binder: &Binder,
     (site, definition, is_stored): (&Site, &Resolved, bool),

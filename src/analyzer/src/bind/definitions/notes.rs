@@ -15,7 +15,7 @@ use quiver_pg_catalog::live_columns;
 use quiver_types::oids::{relation_of_row_type, told_oid};
 use std::collections::{BTreeSet, HashMap};
 
-/// What the analysis of one definition has found.
+/// The findings of the analysis of one definition.
 #[derive(Debug, Default)]
 pub(in crate::bind) struct Notes {
     /// Each use of an object or a column, in the order of the analysis. Two texts with the same uses mean the same.

@@ -25,7 +25,7 @@ fn last_suffix(args: &[FunctionArg]) -> Option<JsonSuffix> {
     }
 }
 
-/// What the clauses of a constructor ask for.
+/// The options that the clauses of a constructor specify.
 struct Constructor {
     is_object: bool,
     has_unique_keys: bool,

@@ -16,7 +16,7 @@ use quiver_exec::{
 use quiver_parser::{LockingClause, at_span, folded};
 use std::sync::Arc;
 
-/// What the text around a SELECT says about its locks.
+/// The row locking that the enclosing text specifies for a SELECT.
 #[derive(Clone, Debug, Default)]
 pub(in crate::bind) struct Locked {
     /// The clauses of the query itself.
@@ -35,7 +35,7 @@ pub(in crate::bind) struct Locked {
 }
 
 impl Locked {
-    /// For the query of a statement.
+    /// The initial state for the top-level query of a statement.
     pub(in crate::bind) fn of_statement() -> Locked {
         Locked { is_statement: true, is_unskipped: true, ..Locked::default() }
     }

@@ -121,7 +121,7 @@ impl DomainChecks {
         own.chain(self.parts.iter().map(|(_, part)| part.volatility())).max().unwrap_or(Volatility::Immutable)
     }
 
-    /// 23502 and 23514 for values that are not of the type.
+    /// Raises 23502 or 23514 for values that violate the constraints of the type.
     pub fn check(&self, values: &ArrayRef) -> Result<()> {
         self.check_with(values, Self::check)
     }

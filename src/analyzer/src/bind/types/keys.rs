@@ -231,7 +231,7 @@ pub(in crate::bind) fn is_lost(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Bpchar(_)) || needs_label(ty)
 }
 
-/// 42883 in PostgreSQL's words, for json, jsonpath, snapshots and the geometric types, which have no order and no equality.
+/// Raises PostgreSQL's error 42883 for json, jsonpath, snapshots and the geometric types, which have no order and no equality.
 pub(in crate::bind) fn check_comparable(ty: &SqlType, operator: &str) -> Result<()> {
     match ty {
         // Released versions compare rows with `json` fields by their text, so only figures are refused.

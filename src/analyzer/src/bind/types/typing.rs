@@ -42,7 +42,7 @@ pub(crate) struct Typing<'a> {
     pub collation: &'a Derivation,
     /// Whether the expression is part of a definition that the catalog stores already.
     pub is_stored: bool,
-    /// Where the expression stands.
+    /// The clause in which the expression appears.
     pub clause: Clause,
 }
 

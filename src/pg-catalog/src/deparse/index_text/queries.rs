@@ -46,7 +46,7 @@ pub(crate) fn view_text(
     Some(scope.query(query, &columns)?.0)
 }
 
-/// What the expressions of one query level can refer to, and how they are written.
+/// The names that the expressions of one query level can refer to, and how they are printed.
 #[derive(Clone)]
 pub(super) struct Scope<'a> {
     context: &'a CatalogContext,
