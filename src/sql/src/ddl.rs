@@ -1,4 +1,5 @@
-//! CREATE, ALTER, DROP, TRUNCATE, COMMENT: checked here, then edits of the catalog inside the session's transaction.
+//! Runs CREATE, ALTER, DROP, TRUNCATE and COMMENT: validates each statement and applies it as catalog edits in the session's
+//! transaction.
 
 mod absent;
 mod comment;
@@ -200,7 +201,7 @@ pub(crate) fn index_of(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<
     Ok(names::index(ctx, &name).map(|(table, _)| table))
 }
 
-/// A tag without a count.
+/// An outcome with a command tag and no row count.
 fn done(tag: &str) -> Result<Outcome> {
     Ok(Outcome::Done(tag.to_owned()))
 }

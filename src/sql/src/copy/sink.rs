@@ -113,7 +113,7 @@ impl CopyIn {
         }
     }
 
-    /// Reads whole rows off the buffer until there is none or a batch is full. Whether to go on.
+    /// Parses complete rows until the buffer has none left or a batch is full. Returns whether parsing should continue.
     fn parse(&mut self, last: bool) -> Result<bool> {
         while self.batch_bytes < BATCH_BYTES && self.builder_rows() < BATCH_ROWS {
             if self.ended {

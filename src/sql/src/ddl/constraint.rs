@@ -1,4 +1,4 @@
-//! Adds columns and constraints to a table that is being made or altered.
+//! Adds columns and constraints to a table that is being created or altered.
 
 pub(in crate::ddl) mod exclusion;
 pub(in crate::ddl) mod foreign_key;
@@ -37,32 +37,32 @@ use std::sync::Arc;
 pub(super) struct TableMaker {
     /// The table.
     pub table: Table,
-    /// Edits that go before it: sequences.
+    /// The edits that must precede the table's own, such as those for its sequences.
     pub edits: Vec<CatalogEdit>,
-    /// Indexes to check over the rows that are there.
+    /// Indexes to validate against the existing rows.
     pub new_keys: Vec<IndexId>,
-    /// Constraints to check over the rows that are there.
+    /// CHECK constraints to validate against the existing rows.
     pub new_checks: Vec<String>,
     /// Columns that became NOT NULL.
     pub new_not_null: Vec<ColumnId>,
-    /// Foreign keys to check over the rows that are there.
+    /// Foreign keys to validate against the existing rows.
     pub new_foreign_keys: Vec<u32>,
     /// Generated columns whose expressions are to be bound, once all columns are known.
     pub new_generated: Vec<ColumnId>,
-    /// Whether a column has become one of a domain.
+    /// Whether a column's type has become a domain.
     pub new_domains: bool,
-    /// Columns that get other values.
+    /// The columns whose values must be rewritten.
     pub conversions: Vec<Conversion>,
-    /// Tables that foreign keys refer to, or did.
+    /// Changes to the tables that this table's foreign keys reference, or used to reference.
     pub others: Changes,
-    /// Foreign keys that are written and not yet added, each with its name.
+    /// Foreign keys that the statement declares but that are not yet added, each with its name.
     later_foreign_keys: Vec<(Option<String>, ForeignKeyDefinition)>,
     pub(super) schema_name: String,
     database: Arc<Database>,
 }
 
 impl TableMaker {
-    /// Begins with a table as it is.
+    /// Starts from the table's current definition.
     pub(super) fn new(ctx: &StatementContext<'_>, table: Table) -> TableMaker {
         let database = ctx.txn.database();
         let schema_name =
@@ -90,7 +90,7 @@ impl TableMaker {
     }
 
     pub(super) fn is_taken(&self, name: &str) -> bool {
-        // The table's own indexes are as this statement has left them.
+        // For the table's own indexes, use their state after this statement's changes so far.
         let before = self.database.tables.get(&self.table.id);
         let was_own = before.is_some_and(|table| table.indexes.iter().any(|index| index.name == name));
         is_taken(&self.database, self.table.schema, name) && !was_own
@@ -106,7 +106,7 @@ impl TableMaker {
         self.table.constraints.iter().any(|constraint| constraint.name == name)
     }
 
-    /// 42710 if the table has a constraint of this name.
+    /// Fails with 42710 if the table has a constraint of this name.
     pub(super) fn check_constraint_name(&self, name: &str) -> Result<()> {
         if self.has_constraint(name) {
             let message =
@@ -194,7 +194,7 @@ impl TableMaker {
         &mut self.table.columns[usize::from(id.0) - 1]
     }
 
-    /// A sequence that the column owns, and the default that takes values from it.
+    /// Creates a sequence that the column owns, and the default that takes values from it.
     pub(super) fn own_sequence(
         &mut self,
         ctx: &mut StatementContext<'_>,
@@ -339,7 +339,7 @@ impl TableMaker {
             {
                 stored(&quiver_parser::parse_expression(&format!("{expr}::{base}"))?)?
             }
-            // What a name stands for is looked up each time.
+            // The name is resolved at each evaluation.
             (None, ast::Expr::Value(_)) if is_oid(&base) => format!("{expr}::{base}"),
             (None, _) => stored(&shown(expr))?,
         };
@@ -363,7 +363,7 @@ impl TableMaker {
         Ok(())
     }
 
-    /// Binds the expressions of new generated columns; 42P17 for what cannot be one.
+    /// Binds the expressions of new generated columns, and fails with 42P17 for an invalid one.
     pub(super) fn bind_generated(&mut self, ctx: &StatementContext<'_>) -> Result<Vec<(ColumnId, Expr)>> {
         let binder = Binder::new(ctx, &[]);
         let mut bound = Vec::new();
@@ -406,7 +406,7 @@ impl TableMaker {
         Ok(bound)
     }
 
-    /// A constraint of the table.
+    /// Adds a table constraint.
     pub(super) fn add_constraint(
         &mut self,
         ctx: &mut StatementContext<'_>,
@@ -429,7 +429,7 @@ impl TableMaker {
         }
     }
 
-    /// Adds the foreign keys that were written so far. They wait for the statement's other keys, to which they may refer.
+    /// Adds the foreign keys declared so far. They are added late because they may reference the statement's other keys.
     pub(super) fn add_later_foreign_keys(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
         for (name, key) in std::mem::take(&mut self.later_foreign_keys) {
             self.add_foreign_key(ctx, name, &key, true)?;
@@ -467,7 +467,7 @@ impl TableMaker {
         Ok(())
     }
 
-    /// NOT VALID: the rows that are there need not obey the CHECK constraint that was added last.
+    /// Applies NOT VALID: existing rows need not satisfy the most recently added CHECK constraint.
     pub(super) fn leave_rows_unchecked(&mut self) {
         if let Some(ConstraintKind::Check { not_valid, .. }) =
             self.table.constraints.last_mut().map(|last| &mut last.kind)
@@ -505,7 +505,7 @@ impl TableMaker {
         Ok(columns)
     }
 
-    /// The edits, the table last.
+    /// Returns the catalog edits, with the table's own edit last.
     pub(super) fn finish(mut self, ctx: &StatementContext<'_>) -> Vec<CatalogEdit> {
         self.table.version += 1;
         let mut edits = self.edits;
@@ -536,7 +536,7 @@ fn shown(expr: &ast::Expr) -> ast::Expr {
     expr
 }
 
-/// `nextval('s')` as a default: the sequence's name.
+/// Returns the sequence's name if a default is `nextval('s')`.
 fn sequence_in(expr: &ast::Expr) -> Option<RelationName> {
     let ast::Expr::Function(function) = expr else { return None };
     if !function.name.to_string().to_lowercase().ends_with("nextval") {
@@ -549,9 +549,9 @@ fn sequence_in(expr: &ast::Expr) -> Option<RelationName> {
     Some(RelationName { name: parts.next()?, schema: parts.next() })
 }
 
-/// `…, skipping`.
+/// Sends the "…, skipping" notice of IF EXISTS or IF NOT EXISTS.
 pub(super) fn skipping(ctx: &mut StatementContext<'_>, state: SqlState, message: String) {
-    // As in PostgreSQL, only what is there already has a state of its own.
+    // As in PostgreSQL, only an "already exists" notice has a SQLSTATE of its own.
     let state = if message.contains("does not exist") { SqlState::SUCCESSFUL_COMPLETION } else { state };
     ctx.notices.push(Notice::new(state, message));
 }

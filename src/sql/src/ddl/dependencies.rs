@@ -38,7 +38,7 @@ use std::sync::Arc;
 /// What a statement means for the objects that depend on those that it changes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Intent {
-    /// CASCADE.
+    /// Whether the statement specifies CASCADE.
     pub cascade: bool,
     pub renames_attribute: bool,
 }

@@ -1,4 +1,4 @@
-//! DROP.
+//! Runs DROP statements, and drops the objects that belong to a dropped table or column.
 
 use super::constraint::{TableMaker, skipping};
 use super::tables::alter::{drop_comments, refuse_pending};
@@ -64,7 +64,7 @@ fn missing(
     Err(Error::new(state, format!("{what} \"{name}\" does not exist")))
 }
 
-/// Several together may refer to each other.
+/// Drops tables together, so that they may reference each other.
 async fn drop_tables(
     ctx: &mut StatementContext<'_>,
     kind: ObjectKind,
@@ -108,7 +108,7 @@ pub(super) async fn drop_found_tables(
     ctx.txn.edit(edits).await
 }
 
-/// `table "x" does not exist`.
+/// Rewords an undefined-table error to name the kind of object, as in `table "x" does not exist`.
 fn named(error: Error, kind: ObjectKind, name: &RelationName) -> Error {
     match error.state() {
         SqlState::UNDEFINED_TABLE => {
@@ -132,7 +132,7 @@ async fn drop_view(ctx: &mut StatementContext<'_>, name: &ObjectName, if_exists:
     ctx.txn.edit(edits).await
 }
 
-/// The table, the sequences that its columns own, its comments.
+/// The edits that drop a table, the sequences that its columns own, and its comments.
 fn table_edits(ctx: &StatementContext<'_>, changes: &mut Changes, table: &Table) -> Vec<CatalogEdit> {
     // An inherited foreign key is not among the referrers of the table that it references, so that table needs no lock.
     let own = table.constraints.iter().filter(|it| table.parent_constraint(it.id).is_none());
@@ -306,7 +306,7 @@ async fn drop_schema(
     ctx.txn.edit(edits).await
 }
 
-/// Columns that are generated from one.
+/// The generated columns whose expressions read column `id`.
 pub(super) fn generated_from(table: &Table, id: ColumnId) -> Result<Vec<Column>> {
     let name = &table.columns[usize::from(id.0) - 1].name;
     let mut found = Vec::new();
@@ -347,7 +347,7 @@ pub(super) fn drop_column_objects(
     let own = maker.table.id;
     let what =
         format!("column {} of table {}", maker.table.columns[usize::from(id.0) - 1].name, maker.table.name);
-    // Foreign keys over the column itself go with it.
+    // Foreign keys that include the column are dropped with it.
     let is_left = |key: &ForeignKey| key.referenced.contains(&id) && !key.columns.contains(&id);
     drop_references_to_itself(ctx, maker, &what, is_left, cascade)?;
     drop_own_referrers(ctx, maker, what, |key| key.referenced.contains(&id), cascade)?;

@@ -36,7 +36,7 @@ pub(super) async fn create_extension(
         .is_some_and(|home| *home == PG_CATALOG_SCHEMA || database.schemas.contains_key(home))
     {
         let message = format!("extension \"{name}\" already exists");
-        // Applications create `vector` first thing, and a database of PostgreSQL would not have it yet.
+        // Applications begin with CREATE EXTENSION vector, which succeeds in a new PostgreSQL database, so it must not fail here.
         if !create.if_not_exists && extension(&name).is_some() {
             return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
         }

@@ -157,7 +157,7 @@ fn text_index(ctx: &StatementContext<'_>, create: &CreateIndex, keys: Vec<Key>) 
     Err(Method::Bm25.refuses(refused))
 }
 
-/// The most bits that are indexed, as in pgvector.
+/// The maximum length of an indexed bit string, as in pgvector.
 const BITS_MAX: u32 = 64_000;
 
 pub(super) fn check_dimensions(method: Method, ty: &SqlType) -> Result<()> {
@@ -196,7 +196,7 @@ fn key_index(create: &CreateIndex, method: Method, mut keys: Vec<Key>) -> Result
     Ok((kept, key_options(method, options_of(&create.parameters)?)?, keys))
 }
 
-/// 0A000 for an index whose first key has a type that no search finds rows by.
+/// Fails with 0A000 if no search could use an index whose first key has this type.
 pub(super) fn check_used(method: Method, ty: &SqlType) -> Result<()> {
     let is_used = match ty {
         SqlType::Jsonb | SqlType::Tsvector if matches!(method, Method::Gin | Method::Gist) => true,
@@ -209,7 +209,7 @@ pub(super) fn check_used(method: Method, ty: &SqlType) -> Result<()> {
     Err(Error::unsupported(message).with_hint("No search would use it."))
 }
 
-/// Whether rows are found by values of the type.
+/// Whether an index can look rows up by values of this type.
 fn finds_rows(ty: &SqlType) -> bool {
     match ty {
         SqlType::Array(item) => {
@@ -303,7 +303,7 @@ pub(super) async fn check_key(ctx: &mut StatementContext<'_>, table: &Arc<Table>
     Box::pin(verify_exclusion(ctx, table, index)).await
 }
 
-/// Rows that are there must fit an expression as new ones must.
+/// Checks that the index expressions can be evaluated over the existing rows, as they must be for new rows.
 pub(super) async fn check_rows(ctx: &StatementContext<'_>, table: &Arc<Table>) -> Result<()> {
     let binder = Binder::of_newest(ctx);
     let checks = RowChecks::new(&binder, table)?;

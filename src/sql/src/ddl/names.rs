@@ -1,4 +1,4 @@
-//! Finding what a DDL statement names, and making up the names that PostgreSQL would.
+//! Resolves the names in DDL statements, and generates default names as PostgreSQL does.
 
 pub(super) use crate::privileges::shared_objects::new_owner;
 
@@ -15,12 +15,12 @@ use quiver_parser::{folded, text_of};
 use quiver_pg_catalog::dependencies::Site;
 use std::sync::Arc;
 
-/// As much of a name as counts.
+/// Truncates a name to the maximum identifier length.
 pub(super) fn cut(name: &str) -> String {
     quiver_parser::cut(name).to_owned()
 }
 
-/// Takes a name apart; 3F000 if it names a schema that is not there.
+/// Splits a name into schema and object. Fails with 3F000 if the schema does not exist.
 pub(super) fn split(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<RelationName> {
     let split = relation_name(name, &ctx.session.database)?;
     if let Some(name) = &split.schema {
@@ -29,12 +29,12 @@ pub(super) fn split(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Rel
     Ok(RelationName { schema: split.schema, name: cut(&split.name) })
 }
 
-/// A name without its schema, for the notice that there is nothing of that name.
+/// A name without its schema, for "does not exist" notices.
 pub(super) fn last_part(name: &ObjectName) -> String {
     name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
 }
 
-/// Whether there is no relation of a name, or not even its schema.
+/// Whether the error reports a missing relation or schema.
 pub(super) fn is_missing(error: &Error) -> bool {
     matches!(error.state(), SqlState::UNDEFINED_TABLE | SqlState::INVALID_SCHEMA_NAME)
 }
@@ -48,7 +48,7 @@ pub(super) fn role_name(ctx: &StatementContext<'_>, role: &RoleSpec) -> String {
     }
 }
 
-/// A schema by name; 3F000.
+/// Looks up a schema by name, or fails with 3F000.
 pub(super) fn schema(database: &Database, name: &str) -> Result<Arc<Schema>> {
     database
         .schema_named(name)
@@ -81,7 +81,7 @@ pub(super) fn creation_schema(ctx: &StatementContext<'_>, name: &RelationName) -
     Ok(found)
 }
 
-/// A table by name; 42P01.
+/// Looks up a table by name, or fails with 42P01.
 pub(super) fn table(ctx: &StatementContext<'_>, name: &RelationName) -> Result<Arc<Table>> {
     let database = ctx.txn.database();
     match find_table(&database, &ctx.settings.search_path(), name) {
@@ -99,7 +99,7 @@ pub(super) fn table(ctx: &StatementContext<'_>, name: &RelationName) -> Result<A
     }
 }
 
-/// A table by name, or a materialized view if `is_materialized`; 42809 for the other kind.
+/// Looks up a table, or a materialized view if `is_materialized`. Fails with 42809 for the other kind.
 pub(super) fn table_of_kind(
     ctx: &StatementContext<'_>,
     name: &RelationName,
@@ -115,7 +115,7 @@ pub(super) fn table_of_kind(
     }
 }
 
-/// `relation "x" does not exist`.
+/// The error `relation "x" does not exist`.
 pub(super) fn no_relation(name: &RelationName) -> Error {
     Error::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
 }
@@ -130,19 +130,19 @@ fn schemas(ctx: &StatementContext<'_>, name: &RelationName) -> Vec<u32> {
     path.iter().filter_map(|name| schema(&database, name).ok()).map(|schema| schema.id).collect()
 }
 
-/// What names of types stand for.
+/// A resolver for type names under the session's search path.
 pub(super) fn type_names(ctx: &StatementContext<'_>) -> TypeNames {
     TypeNames::new(ctx.txn.database(), ctx.settings.search_path())
 }
 
-/// Whether an enum type, a composite type or a domain has a name.
+/// Whether the schema has an enum type, composite type or domain of this name.
 pub(super) fn is_type(database: &Database, schema: u32, name: &str) -> bool {
     database.types.values().any(|it| it.schema == schema && it.name == name)
         || database.composite_named(schema, name).is_some()
         || database.domains.values().any(|it| it.schema == schema && it.name == name)
 }
 
-/// 42710 where a relation's row type would have the name of another type.
+/// Fails with 42710 if a relation's row type would have the name of another type.
 pub(super) fn check_row_type(database: &Database, schema: u32, name: &str) -> Result<()> {
     if !is_type(database, schema, name) {
         return Ok(());
@@ -177,7 +177,7 @@ pub(super) fn is_taken(database: &Database, schema: u32, name: &str) -> bool {
     database.relation_named(schema, name).is_some()
 }
 
-/// `table_column_suffix`, shortened and numbered until nobody has it.
+/// Generates `table_column_suffix`, shortened and numbered until the name is unused.
 pub(super) fn choose(first: &str, second: &str, suffix: &str, taken: impl Fn(&str) -> bool) -> String {
     let mut number = 0;
     loop {

@@ -98,7 +98,7 @@ impl Trees {
         Ok(())
     }
 
-    /// Has the partitions of a table, at all levels, follow its indexes and constraints.
+    /// Propagates a table's indexes and constraints to its partitions at all levels.
     async fn reconcile_partitions(&self, ctx: &mut StatementContext<'_>, id: TableId) -> Result<()> {
         let (mut waiting, mut parents) = (VecDeque::from([id]), Vec::new());
         while let Some(id) = waiting.pop_front() {
@@ -190,7 +190,8 @@ impl Trees {
         check_expiry(database, partition)
     }
 
-    /// A table has become a partition. Its rows must lie within its bound, and those of the default partition outside of it.
+    /// Handles a table that has become a partition. Its rows must lie within its bound, and those of the default partition
+    /// outside it.
     async fn added(
         &self,
         ctx: &mut StatementContext<'_>,
@@ -224,7 +225,7 @@ impl Trees {
         Ok(())
     }
 
-    /// A partition was dropped. The foreign keys that refer to its ancestors depended on it.
+    /// Handles a dropped partition, on which the foreign keys that reference its ancestors depended.
     async fn dropped(&self, ctx: &mut StatementContext<'_>, parent: TableId, name: &str) -> Result<()> {
         let database = ctx.txn.database();
         let Some(parent) = database.tables.get(&parent) else { return Ok(()) };
@@ -260,7 +261,7 @@ pub(super) fn truncated(database: &Database, table: &Arc<Table>, only: bool) -> 
     Ok(database.with_descendants(table))
 }
 
-/// Gives tables new versions. That locks them, and has the statements that were bound to them bound anew.
+/// Gives tables new versions, which locks them and forces the statements bound to them to be bound again.
 async fn touch(ctx: &mut StatementContext<'_>, tables: BTreeSet<TableId>) -> Result<()> {
     let database = ctx.txn.database();
     let edits: Vec<_> = tables
@@ -283,7 +284,7 @@ async fn bounds_changed(ctx: &mut StatementContext<'_>, parent: TableId, moved: 
     touch(ctx, tables.iter().map(|table| table.id).chain([parent]).collect()).await
 }
 
-/// The rows of a table with a time to live vanish without regard to foreign keys.
+/// Refuses a time to live on a partition of a referenced table, because rows expire without regard to foreign keys.
 fn check_expiry(database: &Database, partition: &Table) -> Result<()> {
     if partition.expiration().is_some() && database.ancestors(partition).any(|it| !it.referrers.is_empty()) {
         return Err(Error::unsupported(

@@ -232,7 +232,7 @@ fn condition(binder: &Binder, table: &Arc<Table>, written: &Expr) -> Result<Poli
     Ok(PolicyCondition { sql: defined.sql, reads })
 }
 
-/// 42710 if the table has a policy of this name.
+/// Returns the name to store, or fails with 42710 if the table has a policy of this name.
 fn free_name(table: &Table, name: &Ident) -> Result<String> {
     let own = cut(&folded(name));
     if position(table, name).is_err() {
@@ -242,7 +242,7 @@ fn free_name(table: &Table, name: &Ident) -> Result<String> {
     Err(Error::new(SqlState::DUPLICATE_OBJECT, message))
 }
 
-/// The position of a policy among those of its table; 42704.
+/// Returns a policy's position in its table, or fails with 42704.
 fn position(table: &Table, name: &Ident) -> Result<usize> {
     let name = cut(&folded(name));
     table.row_security.policies.iter().position(|policy| policy.name == name).ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! What ALTER says of a relation of any kind: its name, its schema, its owner, its options.
+//! The ALTER actions common to all kinds of relation: changing the name, schema, owner and options.
 
 use super::constraint::skipping;
 use super::names::{
@@ -88,7 +88,7 @@ pub(super) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
     done(tag)
 }
 
-/// 42809 for a relation of another kind; 42P01 if there is none of the name.
+/// The error for a name of the wrong kind: 42809 if a relation of another kind has it, and otherwise 42P01.
 pub(super) fn is_no(ctx: &StatementContext<'_>, name: &RelationName, kind: &str) -> Error {
     let exists = match table(ctx, name) {
         Ok(_) => true,
@@ -100,7 +100,7 @@ pub(super) fn is_no(ctx: &StatementContext<'_>, name: &RelationName, kind: &str)
     }
 }
 
-/// 42809 for an action of ALTER TABLE that this kind of relation does not have.
+/// The error for an ALTER TABLE action that this kind of relation does not support (42809).
 pub(super) fn refused(action: &TableAction, name: &str, kind: &str) -> Error {
     let message = match action {
         TableAction::RenameColumn { .. } => format!("cannot rename columns of relation \"{name}\""),
@@ -143,7 +143,7 @@ async fn move_table(ctx: &mut StatementContext<'_>, name: &RelationName, to: &Id
     ctx.txn.edit(edits).await
 }
 
-/// ALTER TABLE of a sequence says it as ALTER SEQUENCE would.
+/// Runs ALTER TABLE on a sequence as the equivalent ALTER SEQUENCE.
 async fn alter_sequence(
     ctx: &mut StatementContext<'_>,
     said: &ObjectName,
@@ -162,7 +162,7 @@ async fn alter_sequence(
     sequence_ddl::alter_sequence(ctx, &alter).await.map(drop)
 }
 
-/// An index has the owner and the schema of its table.
+/// Applies ALTER actions to an index, whose owner and schema are always those of its table.
 async fn alter_index(
     ctx: &mut StatementContext<'_>,
     name: &RelationName,

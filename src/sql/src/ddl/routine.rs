@@ -289,7 +289,7 @@ fn check_types(routine: &Routine) -> Result<()> {
     }
 }
 
-/// OR REPLACE must keep all that existing calls rely on.
+/// Checks that OR REPLACE preserves everything that existing calls rely on.
 fn check_replacement(old: &Routine, new: &Routine) -> Result<()> {
     if old.noun() != new.noun() {
         return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, "cannot change routine kind"));

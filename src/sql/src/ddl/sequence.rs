@@ -13,7 +13,7 @@ use quiver_parser::ddl::{AlterSequence, CreateSequence, SequenceOption};
 use quiver_parser::{folded, sql_type};
 use std::sync::Arc;
 
-/// The call that takes a sequence's next value, as defaults have it.
+/// The `nextval` call for a sequence, as column defaults store it.
 pub(super) fn next_value(schema: &str, name: &str) -> String {
     let name = match schema {
         "public" => quote_ident(name),
@@ -22,7 +22,7 @@ pub(super) fn next_value(schema: &str, name: &str) -> String {
     format!("nextval('{}'::regclass)", name.replace('\'', "''"))
 }
 
-/// What a sequence's options say.
+/// The parsed options of a sequence.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SequenceSpec {
     start: Option<i64>,
@@ -93,7 +93,7 @@ impl SequenceSpec {
         put_sequence(ctx, sequence, self.restart)
     }
 
-    /// The sequence, checked.
+    /// Builds and validates the sequence.
     pub(super) fn build(
         &self,
         id: TableId,

@@ -27,7 +27,7 @@ use quiver_parser::folded;
 use quiver_text::Template;
 use std::sync::Arc;
 
-/// The oid of an object that may be built in; 42704.
+/// Returns the OID of an object, which may be built in, or fails with 42704.
 fn find(ctx: &StatementContext<'_>, kind: TextSearchKind, name: &ObjectName) -> Result<u32> {
     let (name, database) = (split(ctx, name)?, ctx.txn.database());
     if let Some(schema) = name.schema.as_ref().and_then(|schema| database.schema_named(schema)) {
@@ -38,7 +38,7 @@ fn find(ctx: &StatementContext<'_>, kind: TextSearchKind, name: &ObjectName) -> 
     found.ok_or_else(|| kind.missing(&name.to_string()))
 }
 
-/// An object that a statement has created; 0A000 for a built-in one.
+/// Looks up a user-created object. Fails with 0A000 for a built-in one.
 pub(super) fn changeable(
     ctx: &StatementContext<'_>,
     kind: TextSearchKind,
@@ -155,7 +155,7 @@ pub(super) async fn alter(
     tag("ALTER", kind)
 }
 
-/// 42710 if the name that an object is about to get is in use.
+/// Fails with 42710 if the object's new name is in use.
 pub(super) fn refuse_taken_name(database: &Database, object: &TextSearchObject) -> Result<()> {
     if database.text_search.named(object.kind(), object.schema, &object.name).is_none() {
         return Ok(());

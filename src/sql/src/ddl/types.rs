@@ -55,7 +55,7 @@ pub(super) async fn create_type(
     done("CREATE TYPE")
 }
 
-/// A type's name as any session finds it.
+/// A type's name, schema-qualified unless the type is in `public`.
 pub(super) fn spelled(schema: &str, name: &str) -> String {
     match schema {
         "public" => quote_ident(name),
@@ -63,7 +63,7 @@ pub(super) fn spelled(schema: &str, name: &str) -> String {
     }
 }
 
-/// 42710 if a type has the name: also that of a relation's rows.
+/// Fails with 42710 if a type has this name, including the row type of a relation.
 pub(super) fn check_free(database: &Database, schema: u32, name: &str) -> Result<()> {
     let of_rows = database.table_named(schema, name).is_some() || database.view_named(schema, name).is_some();
     if of_rows || is_type(database, schema, name) {
@@ -173,7 +173,7 @@ fn place(ty: &EnumType, label: &str) -> Result<usize> {
     })
 }
 
-/// ADD VALUE; false if there is nothing to do.
+/// Runs ADD VALUE. Returns false if there is nothing to do.
 fn add_label(
     ctx: &mut StatementContext<'_>,
     ty: &mut EnumType,

@@ -1,4 +1,4 @@
-//! FOREIGN KEY: which unique index it refers to, and what has to go with a table, a column or an index that others refer to.
+//! Adds foreign keys, and drops those that depend on a dropped table, column or index.
 
 use super::TableMaker;
 use crate::ddl::drop::depends;
@@ -18,7 +18,7 @@ use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
 impl TableMaker {
-    /// Adds a foreign key. `validated`: rows that are there are checked.
+    /// Adds a foreign key. If `validated` is set, existing rows are checked.
     pub(in crate::ddl) fn add_foreign_key(
         &mut self,
         ctx: &mut StatementContext<'_>,
@@ -93,7 +93,7 @@ impl TableMaker {
         }
     }
 
-    /// The table that a foreign key refers to: perhaps the one that is being made.
+    /// The referenced table, which may be the one being created.
     fn parent(&self, ctx: &StatementContext<'_>, name: &ast::ObjectName) -> Result<Arc<Table>> {
         let name = split(ctx, name)?;
         let is_own_schema = name.schema.as_ref().is_none_or(|schema| *schema == self.schema_name);
@@ -138,7 +138,7 @@ fn column_named(table: &Table, name: &Ident) -> Result<ColumnId> {
     })
 }
 
-/// 42804 unless a column's values can be those of the column that it refers to.
+/// Fails with 42804 unless a column's type is comparable with that of the column it references.
 fn check_types(constraint: &str, own: &quiver_catalog::Column, other: &quiver_catalog::Column) -> Result<()> {
     if are_comparable(&own.ty, &other.ty) {
         return Ok(());
@@ -209,7 +209,7 @@ fn referenced(parent: &Table, names: &[Ident]) -> Result<(Vec<ColumnId>, IndexId
     Ok((columns, index.id))
 }
 
-/// 42601 for actions that would write to a generated column.
+/// Fails with 42601 for actions that would write to a generated column.
 fn check_generated(definition: &ForeignKeyDefinition) -> Result<()> {
     use ReferentialAction::{Cascade, SetDefault, SetNull};
     let refused = match (definition.on_delete, definition.on_update) {
@@ -246,17 +246,17 @@ pub(in crate::ddl) fn forget(changes: &mut Changes, table: TableId, constraint: 
     }
 }
 
-/// Something that goes, as errors name it.
+/// An object that is being dropped, with its descriptions for error messages.
 pub(in crate::ddl) struct Going<'a> {
-    /// `table users`: what the statement drops.
+    /// The object that the statement drops, such as `table users`.
     pub what: String,
-    /// What foreign keys depend on of it: itself, or an index of it.
+    /// The object that foreign keys depend on: the dropped object itself or one of its indexes.
     pub needed: String,
-    /// The table that has it.
+    /// The table that the object belongs to.
     pub table: &'a Table,
 }
 
-/// Drops the foreign keys that refer to what goes, of tables that stay; refused without CASCADE.
+/// Drops the foreign keys of surviving tables that reference the dropped object. Fails without CASCADE.
 pub(in crate::ddl) fn drop_referrers(
     ctx: &mut StatementContext<'_>,
     changes: &mut Changes,
@@ -294,7 +294,7 @@ pub(in crate::ddl) fn drop_referrers(
     Ok(())
 }
 
-/// What goes with something that is dropped.
+/// The "drop cascades to …" notice for these objects.
 pub(in crate::ddl) fn cascades(names: Vec<String>) -> Notice {
     match names.as_slice() {
         [only] => Notice::new(SqlState::SUCCESSFUL_COMPLETION, format!("drop cascades to {only}")),

@@ -76,8 +76,8 @@ impl TableMaker {
         Ok(())
     }
 
-    /// `x int UNIQUE PRIMARY KEY` in CREATE TABLE is one constraint, with the name that was given to either: whether a key with these
-    /// columns is there already. One that is not primary makes way for the primary one.
+    /// Whether a key with these columns already exists. In CREATE TABLE, `x int UNIQUE PRIMARY KEY` is one constraint, with the
+    /// name given to either clause. A primary key replaces a unique key on the same columns.
     fn is_double(
         &mut self,
         name: &mut Option<String>,
@@ -115,7 +115,7 @@ impl TableMaker {
         true
     }
 
-    /// 42P16 for a second primary key.
+    /// Fails with 42P16 for a second primary key.
     pub(in crate::ddl) fn check_one_primary(&self, primary: bool) -> Result<()> {
         let has_primary =
             self.table.constraints.iter().any(|c| matches!(c.kind, ConstraintKind::PrimaryKey { .. }));
@@ -213,7 +213,8 @@ impl TableMaker {
         self.column(name).ok_or_else(missing)
     }
 
-    /// Key columns by name; 42703, 42701, and 42704 for types without an order.
+    /// Resolves key columns by name. Fails with 42703 for an unknown column, 42701 for a repeated one, and 42704 for a type
+    /// without an order.
     pub(in crate::ddl) fn keys(&self, columns: &[String]) -> Result<Vec<KeyColumn>> {
         let mut keys: Vec<KeyColumn> = Vec::with_capacity(columns.len());
         for name in columns {

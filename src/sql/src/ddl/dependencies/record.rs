@@ -14,7 +14,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// `before` is the database as the statement found it.
+/// Resolves new definitions to IDs and locks their objects. `before` is the database before the statement.
 pub(in crate::ddl) async fn record(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
     // An entry that gets new calls is another entry, which the second round resolves.
     for _ in 0..2 {

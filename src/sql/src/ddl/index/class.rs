@@ -1,4 +1,4 @@
-//! Access methods of CREATE INDEX, the operator classes they have, and their options.
+//! The access methods of CREATE INDEX, with their operator classes and options.
 
 use crate::ddl::tables::storage_parameters::unrecognized_namespace;
 use datafusion::sql::sqlparser::ast::ObjectName;
@@ -10,7 +10,7 @@ use quiver_types::{is_text, without_modifier};
 /// An access method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::ddl) enum Method {
-    /// Values in their order.
+    /// An ordered index.
     BTree,
     /// Single values, for equality.
     Hash,
@@ -50,7 +50,7 @@ impl Method {
         }
     }
 
-    /// That of an index over vectors.
+    /// The access method of a vector index.
     pub(in crate::ddl) fn of_kind(kind: VectorIndexKind) -> Method {
         match kind {
             VectorIndexKind::Hnsw(_) => Method::Hnsw,
@@ -73,12 +73,12 @@ impl Method {
         }
     }
 
-    /// Whether it is over vectors.
+    /// Whether the method indexes vectors.
     pub(in crate::ddl) fn is_vector(self) -> bool {
         matches!(self, Method::Hnsw | Method::IvfFlat)
     }
 
-    /// `access method "…" does not support …`
+    /// The error `access method "…" does not support …`.
     pub(in crate::ddl) fn refuses(self, what: &str) -> Error {
         Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -91,11 +91,11 @@ impl Method {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::ddl) struct VectorClass {
     name: &'static str,
-    /// The type it is for, without dimensions.
+    /// The indexed type, without dimensions.
     of: VectorType,
-    /// What it measures.
+    /// The distance metric.
     pub(in crate::ddl) metric: Metric,
-    /// Whether ivfflat has it too.
+    /// Whether ivfflat also supports the class.
     lists: bool,
 }
 
@@ -147,7 +147,7 @@ const CLASSES: [VectorClass; 16] = [
     class("halfvec_maxsim_ops", VectorType::HalfvecArray, Metric::InnerProduct, true),
 ];
 
-/// `operator class "…" does not exist for access method "…"`
+/// The error `operator class "…" does not exist for access method "…"`.
 pub(in crate::ddl) fn no_class(name: &str, method: Method) -> Error {
     Error::new(
         SqlState::UNDEFINED_OBJECT,
@@ -155,7 +155,7 @@ pub(in crate::ddl) fn no_class(name: &str, method: Method) -> Error {
     )
 }
 
-/// `operator class "…" does not accept data type …`
+/// The error `operator class "…" does not accept data type …`.
 pub(in crate::ddl) fn wrong_type(name: &str, ty: &SqlType) -> Error {
     Error::new(
         SqlState::DATATYPE_MISMATCH,
@@ -180,7 +180,7 @@ pub(in crate::ddl) fn class_name(class: &ObjectName) -> String {
     class.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
 }
 
-/// The class of a vector index's key; with the name to keep, if it is not the default one.
+/// Resolves the operator class of a vector index's key. Also returns the name to store, unless it is the default class.
 pub(in crate::ddl) fn vector_class(
     method: Method,
     class: Option<&ObjectName>,
@@ -204,8 +204,8 @@ pub(in crate::ddl) fn vector_class(
     Ok((*found, (!is_default).then_some(name)))
 }
 
-/// The class of a btree's or a hash index's key: checked, and kept if it is one of those that compare text by bytes, which is how text is compared here
-/// in any case.
+/// Checks the operator class of a btree or hash key. Returns its name for storing if it compares text by bytes, which these
+/// indexes do in any case.
 pub(in crate::ddl) fn key_class(
     method: Method,
     class: Option<&ObjectName>,
@@ -353,7 +353,7 @@ pub(in crate::ddl) fn default_key_class(ty: &SqlType) -> Option<&'static str> {
     })
 }
 
-/// Options as they are kept: names, and values as given.
+/// Index options as stored: names with their values as written.
 pub(in crate::ddl) type Options = Vec<(String, String)>;
 
 /// Reads `WITH (…)` of a vector index.
@@ -375,14 +375,14 @@ pub(in crate::ddl) fn vector_options(method: Method, options: Options) -> Result
     }
 }
 
-/// What pgvector checks only when it builds, after everything else, and whether codes of that kind can be.
+/// Runs the checks that pgvector makes last, at build time, and checks that the quantization suits the type and metric.
 pub(in crate::ddl) fn check_params(kind: VectorIndexKind, metric: Metric, ty: &SqlType) -> Result<()> {
     let VectorIndexKind::Hnsw(params) = kind else { return Ok(()) };
     if params.ef_construction < 2 * params.m {
         let message = "ef_construction must be greater than or equal to 2 * m";
         return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    // They are in inverted lists, not in a graph.
+    // Sparse vectors are stored in inverted lists, not in a graph.
     let is_coded = !matches!(params.quantization, Quantization::Auto | Quantization::None);
     if is_coded && matches!(ty, SqlType::Sparsevec(_)) {
         return Err(Error::unsupported(format!("quantization \"{}\" of sparsevec", params.quantization)));
@@ -449,13 +449,13 @@ fn boolean(name: &str, text: &str) -> Result<()> {
     Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message))
 }
 
-/// A whole number; a fraction is rounded, as PostgreSQL does with settings.
+/// Parses an integer option within bounds. A fraction is rounded, as PostgreSQL does for settings.
 pub(in crate::ddl) fn bounded<T: TryFrom<i64>>(name: &str, text: &str, min: i64, max: i64) -> Result<T> {
     let text = text.trim();
     let whole = text.parse::<i64>().ok();
     let rounded = || {
         let number: f64 = text.parse().ok()?;
-        // Saturates, and what is not finite is refused.
+        // The cast saturates, and non-finite values are rejected.
         number.is_finite().then(|| number.round_ties_even() as i64)
     };
     let value = whole.or_else(rounded).ok_or_else(|| {

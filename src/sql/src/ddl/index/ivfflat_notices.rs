@@ -1,4 +1,4 @@
-//! What pgvector says of lists that are made over fewer rows than there are to be lists.
+//! pgvector's notice for an IVFFlat index that is built over fewer rows than it has lists.
 
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Result, SqlState};
@@ -6,7 +6,7 @@ use quiver_catalog::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
 use quiver_wire::notice::Notice;
 
-/// A notice if an index of lists is made over little data.
+/// Sends a notice if an IVFFlat index is built over too little data.
 pub(in crate::ddl) fn notice(ctx: &mut StatementContext<'_>, table: &Table, index: &Index) -> Result<()> {
     let IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(params), .. } = &index.method else {
         return Ok(());
@@ -22,7 +22,7 @@ pub(in crate::ddl) fn notice(ctx: &mut StatementContext<'_>, table: &Table, inde
     Ok(())
 }
 
-/// A notice of little data for each IVFFlat index of a table that has no rows left.
+/// Sends the little-data notice for each IVFFlat index of a table that has been emptied.
 pub(in crate::ddl) fn notice_of_empty(ctx: &mut StatementContext<'_>, table: &Table) {
     if table.is_partitioned() {
         return;

@@ -1,4 +1,4 @@
-//! What CREATE INDEX is over: columns and expressions, and the condition of a partial index; named, typed and found fit to be kept.
+//! Binds and validates the keys of CREATE INDEX (columns and expressions) and the predicate of a partial index.
 
 use crate::ddl::names::{row_site, type_names};
 use crate::ddl::tables::column_checks::is_system_column;
@@ -18,10 +18,10 @@ use quiver_types::{from_datafusion, without_modifier};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// A key of an index to be.
+/// A key of an index that is being created.
 #[derive(Clone, Debug)]
 pub(in crate::ddl) struct Key {
-    /// As the catalog keeps it; the operator class is not yet in it.
+    /// The key as the catalog stores it, still without its operator class.
     pub(in crate::ddl) column: KeyColumn,
     /// The key's type.
     pub(in crate::ddl) ty: SqlType,
@@ -106,7 +106,7 @@ pub(in crate::ddl) fn predicate(
     stored(ctx, table, expr, bound.ty, bound.columns)
 }
 
-/// An expression that has been bound, as the catalog keeps it.
+/// Converts a bound expression to the form that the catalog stores.
 pub(in crate::ddl) fn stored(
     ctx: &StatementContext<'_>,
     table: &Table,
@@ -233,7 +233,7 @@ impl Bound {
     }
 }
 
-/// An expression over a row of the table, typed and fit for its place; and the schema of such rows.
+/// Binds an expression over a table row and checks that it is allowed in `place`. Also returns the row's schema.
 pub(in crate::ddl) fn bound(
     ctx: &StatementContext<'_>,
     table: &Table,
@@ -305,7 +305,7 @@ fn refused(expr: &Expr, place: Clause) -> Option<Error> {
     }
 }
 
-/// Whether the session's time zone does not matter to a function of times that it matters to with other arguments.
+/// Whether a call of a function that can depend on the session's time zone is independent of it with these arguments.
 fn is_fixed(expr: &Expr, binder: &Binder, schema: &DFSchema) -> bool {
     let Expr::ScalarFunction(call) = expr else { return false };
     let has_zone = |arg: &Expr| matches!(binder.type_of(arg, schema), Ok(SqlType::Timestamptz(_)) | Err(_));
@@ -317,7 +317,7 @@ fn is_fixed(expr: &Expr, binder: &Binder, schema: &DFSchema) -> bool {
     }
 }
 
-/// A row of the table under the table's name.
+/// The schema of a table row, qualified with the table's name.
 pub(crate) fn row(table: &Table) -> Result<DFSchemaRef> {
     let qualifier = TableReference::bare(table.name.as_str());
     let fields = live_columns(table)

@@ -138,8 +138,8 @@ pub(in crate::ddl) fn key_columns(table: &Table) -> impl Iterator<Item = ColumnI
     table.partition_keys().iter().flat_map(of_key)
 }
 
-/// 0A000 for a unique index that lacks a column of the partition key. Each partition checks only its own rows, so equal keys must meet in one.
-/// Exclusion constraints and NO INHERIT are refused, as in PostgreSQL 16.
+/// Fails with 0A000 for a unique index that lacks a column of the partition key. Each partition checks only its own rows, so
+/// equal keys must land in the same partition. Exclusion constraints and NO INHERIT are refused, as in PostgreSQL 16.
 pub(super) fn check_constraints(table: &Table) -> Result<()> {
     if table.constraints.iter().any(|it| matches!(it.kind, ConstraintKind::Check { no_inherit: true, .. })) {
         let message = format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", table.name);

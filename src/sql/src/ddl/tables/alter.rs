@@ -25,7 +25,7 @@ use quiver_parser::folded;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion};
 
-/// ALTER TABLE: every action in turn, then one edit, then checks over the rows that are there.
+/// Runs ALTER TABLE: applies each action in order, makes one catalog edit, and then validates the existing rows.
 pub(in crate::ddl) async fn alter_found(
     ctx: &mut StatementContext<'_>,
     found: &Table,
@@ -149,7 +149,7 @@ fn only_renames(action: &TableAction) -> bool {
     matches!(action, Rename(_) | RenameColumn { .. } | RenameConstraint { .. } | SetSchema(_))
 }
 
-/// 55006 while checks or triggers of a table are left for the end of the transaction.
+/// Fails with 55006 if the table has deferred checks or triggers pending.
 pub(in crate::ddl) fn refuse_pending(ctx: &StatementContext<'_>, table: &Table, command: &str) -> Result<()> {
     let database = ctx.txn.database();
     let parent = |referrer: &Referrer| {
@@ -299,7 +299,7 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
     }
 }
 
-/// What rows older than a new column have in it: the default's value now. Values that differ row by row would need a rewrite.
+/// Sets a new column's value for existing rows to the default's current value. Values that differ by row need a rewrite instead.
 async fn add_missing(
     ctx: &mut StatementContext<'_>,
     maker: &mut TableMaker,
@@ -318,7 +318,7 @@ async fn add_missing(
         maker.conversions.push(Conversion::of_sequence(&maker.table, column.id)?);
         return Ok(());
     }
-    // A sequence of its own does not exist yet, and no row asks for a value of it.
+    // The column's own sequence does not exist yet, so no value is taken from it here.
     if !has_default || own_values {
         if column.not_null && has_rows {
             return Err(Error::new(
@@ -369,7 +369,7 @@ async fn add_missing(
     Ok(())
 }
 
-/// Labels may be renamed: of an enum the number is kept.
+/// The type in which a value is stored. An enum is stored as its number, because labels may be renamed.
 fn as_kept(ty: &SqlType) -> SqlType {
     match ty {
         SqlType::Enum(_) => SqlType::Int8,
@@ -429,7 +429,7 @@ fn drop_constraint(
     Ok(())
 }
 
-/// A comment's key is dropped with its object.
+/// The edits that remove the comments on a dropped object.
 pub(in crate::ddl) fn drop_comments(ctx: &StatementContext<'_>, object: u32) -> Vec<CatalogEdit> {
     let database = ctx.txn.database();
     database

@@ -94,7 +94,7 @@ pub(in crate::ddl) fn alter_column(
     }
 }
 
-/// 42601 for an action that an identity column does not allow.
+/// The error for an action that an identity column does not allow (42601).
 fn is_identity(maker: &TableMaker, place: usize) -> Error {
     let (column, table) = (&maker.table.columns[place].name, &maker.table.name);
     Error::new(

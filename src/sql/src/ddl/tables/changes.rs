@@ -1,4 +1,5 @@
-//! Tables that a statement changes besides the one it names. Each is put once, however often it was touched.
+//! Collects a statement's changes to tables other than the one it names. Each table gets one catalog edit, however often it was
+//! changed.
 
 use super::create::put;
 use quiver_analyzer::context::StatementContext;
@@ -7,7 +8,7 @@ use quiver_catalog::{CatalogEdit, Database, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Changed tables, as they will be.
+/// The new definitions of the changed tables.
 #[derive(Debug)]
 pub(in crate::ddl) struct Changes {
     database: Arc<Database>,
@@ -15,12 +16,12 @@ pub(in crate::ddl) struct Changes {
 }
 
 impl Changes {
-    /// None yet.
+    /// Creates an empty set of changes.
     pub(in crate::ddl) fn new(ctx: &StatementContext<'_>) -> Changes {
         Changes { database: ctx.txn.database(), tables: BTreeMap::new() }
     }
 
-    /// A table, to be changed; `None` if there is none.
+    /// Returns a table's definition for modification, or `None` if the table does not exist.
     pub(in crate::ddl) fn table(&mut self, id: TableId) -> Option<&mut Table> {
         if !self.tables.contains_key(&id) {
             let found = self.database.tables.get(&id)?;
@@ -29,7 +30,7 @@ impl Changes {
         self.tables.get_mut(&id)
     }
 
-    /// What to put; not what goes anyway.
+    /// The edits that store the changed tables, except the dropped ones in `gone`.
     pub(in crate::ddl) fn edits(self, ctx: &StatementContext<'_>, gone: &[TableId]) -> Vec<CatalogEdit> {
         let stay = self.tables.into_values().filter(|table| !gone.contains(&table.id));
         stay.map(|table| put(ctx, table)).collect()

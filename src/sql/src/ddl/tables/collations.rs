@@ -55,8 +55,8 @@ pub(in crate::ddl) fn set_with_type(
     Ok(())
 }
 
-/// 0A000 for a unique index whose keys or rows depend on the order of a language. An index computes them by bytes. A query with such an
-/// expression does not match them and finds its rows without the index, but a unique index would refuse the wrong rows.
+/// Fails with 0A000 for a unique index whose keys or rows depend on a linguistic collation, because an index computes them in
+/// byte order. A query with such an expression finds its rows without the index, but a unique index would reject the wrong rows.
 pub(in crate::ddl) fn check_index(
     ctx: &StatementContext<'_>,
     table: &Table,
@@ -80,7 +80,7 @@ pub(in crate::ddl) fn check_unique_part(
     Ok(())
 }
 
-/// 0A000 for a partition key that depends on the order of a language, since the bounds of partitions are compared by bytes.
+/// Fails with 0A000 for a partition key that depends on a linguistic collation, since partition bounds are compared by bytes.
 pub(in crate::ddl) fn check_partition_key(
     ctx: &StatementContext<'_>,
     table: &Table,

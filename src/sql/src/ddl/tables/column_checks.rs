@@ -1,4 +1,4 @@
-//! Column definitions that contradict themselves.
+//! Rejects invalid or self-contradictory column definitions.
 
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::ddl::{ColumnConstraint, ColumnDefinition};
@@ -8,7 +8,7 @@ pub(in crate::ddl) fn is_system_column(name: &str) -> bool {
     matches!(name, "tableoid" | "xmin" | "cmin" | "xmax" | "cmax" | "ctid")
 }
 
-/// 42P16 for a pseudo-type, 42601 for options that exclude each other.
+/// Fails with 42P16 for a pseudo-type, and with 42601 for mutually exclusive options.
 pub(in crate::ddl) fn check_column(
     name: &str,
     table: &str,

@@ -1,4 +1,4 @@
-//! Constants of defaults as the catalog keeps them: values of their type, written as PostgreSQL shows them. Tools compare these texts.
+//! Formats constant defaults for the catalog as PostgreSQL shows them, because tools compare these texts.
 
 use arrow::array::{Array, StringArray};
 use datafusion::scalar::ScalarValue;
@@ -8,7 +8,7 @@ use quiver_base::{Result, SqlType};
 use quiver_catalog::enum_within;
 use quiver_types::{CastStyle, from_datafusion, is_oid, to_text_array, without_modifier};
 
-/// Whether an expression is a string for a value of a type, by itself or with a cast to it.
+/// Whether an expression is a string literal, either bare or cast to `ty`.
 pub(in crate::ddl) fn is_string_of(expr: &Expr, ty: &SqlType, names: &TypeNames) -> bool {
     string_in(expr).is_some()
         && match expr {
@@ -33,7 +33,7 @@ fn string_in(expr: &Expr) -> Option<&str> {
     }
 }
 
-/// The constant as an expression; `None` if what it means depends on the session, or it is NULL.
+/// Formats a constant as an SQL expression. Returns `None` if it is NULL or its meaning depends on the session.
 pub(in crate::ddl) fn text_of_constant(value: &ScalarValue, ty: &SqlType) -> Result<Option<String>> {
     // The name of a composite type is not known here.
     if is_oid(ty) || matches!(ty.leaf(), SqlType::Record(_)) {
@@ -69,7 +69,7 @@ pub(in crate::ddl) fn with_schema(ty: &SqlType) -> String {
     if is_bare { format!("public.{text}") } else { text }
 }
 
-/// How many names a qualified one has.
+/// The number of parts in a qualified name.
 fn parts(name: &str) -> usize {
     let mut quoted = false;
     let points = name.chars().filter(|it| {

@@ -129,7 +129,7 @@ fn kind_option(create: &CreateTable, schema: u32) -> Result<Option<(&'static str
     }
 }
 
-/// Rows go to shards by the hash of their primary key.
+/// The columns whose hash assigns rows to shards: those of the primary key.
 fn shard_key(table: &Table) -> Vec<quiver_base::ColumnId> {
     let primary = table.constraints.iter().find_map(|constraint| match constraint.kind {
         ConstraintKind::PrimaryKey { index } => Some(index),
@@ -166,7 +166,8 @@ fn query_columns(
     Ok(bound)
 }
 
-/// The type of a column that is made from a query's: with the modifier that a client is told, which what is computed has none of.
+/// The type of a column created from a query's column. It keeps the type modifier only if clients are told it, which is not so
+/// for computed values.
 fn own_type(field: &Field) -> SqlType {
     let ty = SqlType::of_field(field).unwrap_or(SqlType::Text);
     let ty = if is_told(field) { ty } else { without_modifier(&ty) };
@@ -201,7 +202,7 @@ pub(in crate::ddl) async fn fill(
     Ok(Outcome::Done(format!("SELECT {rows}")))
 }
 
-/// Rows of such a query with the types of the table's columns.
+/// Casts the rows of the table's defining query to the types of its columns.
 pub(in crate::ddl) fn as_stored(
     binder: &Binder,
     table: &Table,
@@ -223,7 +224,7 @@ pub(in crate::ddl) fn as_stored(
     Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
 }
 
-/// Puts a changed table.
+/// The edit that stores a changed table with a new version.
 pub(in crate::ddl) fn put(ctx: &StatementContext<'_>, mut table: Table) -> CatalogEdit {
     table.version += 1;
     CatalogEdit::PutTable(ctx.session.database_id, Arc::new(table))

@@ -1,4 +1,4 @@
-//! The table that RESTORE TABLE makes: as another one was, under a name of its own.
+//! Creates the table of RESTORE TABLE, with the backed-up table's definition under a new name.
 
 use crate::ddl::names::{choose, creation_schema, is_taken, split};
 use datafusion::sql::sqlparser::ast::ObjectName;
@@ -61,7 +61,7 @@ pub(in crate::ddl) fn suffix_of<'a>(name: &'a str, table: &str) -> &'a str {
     &suffix[..suffix.floor_char_boundary(BYTES_MAX)]
 }
 
-/// Gives oids and names of its own to what belongs to the table, and leaves out what belongs to others.
+/// Gives the table's own objects new OIDs and names, and omits the objects that belong to other tables.
 pub(in crate::ddl) fn own_parts(
     ctx: &mut StatementContext<'_>,
     mut table: Table,

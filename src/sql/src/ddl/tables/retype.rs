@@ -1,5 +1,5 @@
-//! ALTER COLUMN … TYPE: which values a column has from then on, what depends on its type, and the rewrite of the rows that are
-//! there. A rewrite reads the newest rows under the statement's exclusive lock and writes them to new shards.
+//! ALTER COLUMN … TYPE: computes the column's new values, checks the objects that depend on its type, and rewrites the existing
+//! rows. A rewrite reads the newest rows under the statement's exclusive lock and writes them to new shards.
 
 use crate::conform::conform;
 use crate::ddl::constraint::foreign_key::check_all_types;
@@ -30,7 +30,7 @@ use quiver_types::{CastContext, from_datafusion, is_text, without_modifier};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// A column that gets other values.
+/// A column whose values a rewrite replaces.
 #[derive(Clone, Debug)]
 pub(in crate::ddl) struct Conversion {
     column: ColumnId,
@@ -43,7 +43,7 @@ pub(in crate::ddl) struct Conversion {
 }
 
 impl Conversion {
-    /// Of a column that is new: its value for rows that are there.
+    /// A conversion that gives a new column `value` in the existing rows.
     pub(in crate::ddl) fn of_new(table: &Table, column: ColumnId, value: Expr) -> Conversion {
         Conversion {
             column,
@@ -53,7 +53,7 @@ impl Conversion {
         }
     }
 
-    /// Of a new column with a sequence, which gives each existing row a value.
+    /// A conversion that fills a new column of the existing rows from its sequence.
     pub(in crate::ddl) fn of_sequence(table: &Table, column: ColumnId) -> Result<Conversion> {
         let ty = table.columns[usize::from(column.0) - 1].ty.arrow_type();
         let null = lit(ScalarValue::try_from(&ty).map_err(from_datafusion)?);
@@ -61,7 +61,7 @@ impl Conversion {
     }
 }
 
-/// SET DATA TYPE: the table's column has the new type, and a conversion is noted unless its values stay as they are.
+/// Runs SET DATA TYPE: changes the column's type, and records a conversion unless the stored values stay valid.
 pub(in crate::ddl) fn change_type(
     ctx: &StatementContext<'_>,
     maker: &mut TableMaker,
@@ -237,7 +237,7 @@ fn retype_index_expressions(ctx: &StatementContext<'_>, table: &mut Table, id: C
     Ok(())
 }
 
-/// Whether stored values of one type are values of the other as they are.
+/// Whether stored values of type `old` are valid values of `new` without conversion.
 fn is_widening(old: &SqlType, new: &SqlType) -> bool {
     match (old, new) {
         (SqlType::Varchar(_) | SqlType::Text, SqlType::Text | SqlType::Varchar(None)) => true,
@@ -259,7 +259,7 @@ fn as_it_was(ctx: &StatementContext<'_>, table: &Table, conversions: &[Conversio
     for conversion in conversions {
         before.columns[usize::from(conversion.column.0) - 1].ty = conversion.old.clone();
     }
-    // As the rows are, not as they are said to be from now on.
+    // The stored rows may not satisfy the new NOT NULL constraints.
     before.columns.iter_mut().for_each(|column| column.not_null = false);
     before
 }
@@ -306,7 +306,7 @@ fn column_of(table: &Table, name: &str) -> Expr {
     Expr::Column(ColumnName::new(Some(TableReference::bare(table.name.as_str())), name))
 }
 
-/// A default is kept, cast to the new type as an assignment would.
+/// Checks that the column's default has an assignment cast to the new type.
 fn check_default(ctx: &StatementContext<'_>, column: &quiver_catalog::Column, to: &SqlType) -> Result<()> {
     let Some(default) = &column.default else { return Ok(()) };
     let binder = Binder::new(ctx, &[]);
@@ -329,7 +329,7 @@ fn check_default(ctx: &StatementContext<'_>, column: &quiver_catalog::Column, to
     ))
 }
 
-/// An index goes on over the new type if its operator class takes it.
+/// Checks that an index's operator classes accept the new types.
 fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Result<()> {
     for key in &index.columns {
         let ty = &table.type_of_key(key);
@@ -379,7 +379,7 @@ pub(in crate::ddl) fn move_rows(
 ) -> Table {
     let before = super::table_options::without_expiration(as_it_was(ctx, &maker.table, conversions));
     maker.table.shards = ctx.txn.new_shards(before.schema, before.shards.len());
-    // No row is older than any column now.
+    // After the rewrite, no row predates any column.
     maker.table.columns.iter_mut().for_each(|column| column.missing = None);
     before
 }
@@ -395,7 +395,7 @@ pub(in crate::ddl) async fn rewrite(
     // The rows get new checksums, so their files are verified before and after they are read.
     let shards = before.shards.clone();
     ctx.cluster.maintenance().check_files(&shards).await?;
-    // Conditions must still make sense, whether there are rows or not.
+    // Constraints must still be valid for the new types, even if the table is empty.
     crate::dml::RowChecks::new(&Binder::new(ctx, &[]), table)?;
     let binder = Binder::of_newest(ctx);
     let values = live_columns(table).into_iter().map(|column| {
@@ -469,7 +469,7 @@ fn refuse_nulls(table: &Table, batch: &RecordBatch) -> Result<()> {
     .with_column(&column.name))
 }
 
-/// What building the index anew would say of a key that is there twice.
+/// Rewords a unique violation as the error that rebuilding the index would report.
 fn not_unique(ctx: &StatementContext<'_>, table: &Table, error: Error) -> Error {
     let (Some(index), SqlState::UNIQUE_VIOLATION) = (error.constraint(), error.state()) else { return error };
     let database = ctx.txn.database();

@@ -78,7 +78,7 @@ fn kept(parameters: &[Parameter]) -> impl Iterator<Item = &Parameter> {
     parameters.iter().filter(|it| it.namespace.is_none() && !it.name.contains(' '))
 }
 
-/// 42601 for a RESET that gives a value.
+/// Fails with 42601 for a RESET that gives a value.
 pub(in crate::ddl) fn refuse_values(change: &ParameterChange) -> Result<()> {
     if change.resets && change.parameters.iter().any(|it| it.value.is_some()) {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "RESET must not include values for parameters"));

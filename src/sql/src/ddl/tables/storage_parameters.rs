@@ -108,7 +108,7 @@ pub(in crate::ddl) fn shard_count(parameters: &[Parameter]) -> Result<Option<usi
     given.map(|parameter| bounded(SHARDS, parameter.text(), 1, SHARDS_MAX)).transpose()
 }
 
-/// 22023 for a namespace that the relation does not have.
+/// The error for a namespace that the relation does not have (22023).
 pub(in crate::ddl) fn unrecognized_namespace(namespace: &str) -> Error {
     invalid(format!("unrecognized parameter namespace \"{namespace}\""))
 }

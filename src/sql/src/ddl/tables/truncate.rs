@@ -13,7 +13,7 @@ use quiver_parser::ddl::Truncate;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
-/// The tables of a TRUNCATE: none may be left whose rows refer to those of another, unless CASCADE takes it along.
+/// Resolves the tables of a TRUNCATE. A table that references one of them must be listed too, unless CASCADE adds it.
 pub(in crate::ddl) fn truncated(
     ctx: &mut StatementContext<'_>,
     truncate: &Truncate,
@@ -55,7 +55,7 @@ pub(in crate::ddl) fn truncated(
     Ok(tables)
 }
 
-/// TRUNCATE: new shards; the old ones go after commit.
+/// Runs TRUNCATE by giving each table new shards. The old shards are deleted after the commit.
 pub(in crate::ddl) async fn truncate(ctx: &mut StatementContext<'_>, truncate: &Truncate) -> Result<Outcome> {
     let mut edits = Vec::new();
     for table in truncated(ctx, truncate)? {
@@ -63,7 +63,7 @@ pub(in crate::ddl) async fn truncate(ctx: &mut StatementContext<'_>, truncate: &
         let mut changed = (*table).clone();
         changed.shards = ctx.txn.new_shards(table.schema, table.shards.len());
         for column in &mut changed.columns {
-            // No row is older than any column now.
+            // No row predates any column now.
             column.missing = None;
         }
         if truncate.restart_identity {

@@ -69,7 +69,7 @@ pub(super) async fn validate_beside_writers(
     }
 }
 
-/// Foreign keys that refer to a table whose values have changed.
+/// Validates the other tables' foreign keys that reference a table whose values have changed.
 pub(in crate::ddl) async fn verify_referrers(ctx: &mut StatementContext<'_>, table: &Table) -> Result<()> {
     for referrer in table.referrers.iter().filter(|referrer| referrer.table != table.id) {
         let found = ctx.txn.database().tables.get(&referrer.table).cloned();
@@ -80,7 +80,7 @@ pub(in crate::ddl) async fn verify_referrers(ctx: &mut StatementContext<'_>, tab
     Ok(())
 }
 
-/// NOT NULL and CHECK over the rows that are there.
+/// Validates NOT NULL, CHECK and domain constraints against the existing rows.
 pub(in crate::ddl) async fn check_rows(
     ctx: &mut StatementContext<'_>,
     table: &Arc<Table>,
@@ -92,7 +92,7 @@ pub(in crate::ddl) async fn check_rows(
         return Ok(());
     }
     let binder = Binder::of_newest(ctx);
-    // As the rows are, not as they are said to be from now on.
+    // The stored rows may not satisfy the new NOT NULL constraints.
     let mut lenient = (**table).clone();
     lenient.columns.iter_mut().for_each(|column| column.not_null = false);
     let mut plan = binder.scan(&Arc::new(lenient))?;

@@ -50,7 +50,7 @@ pub(in crate::ddl) fn renew_copies(database: &Database, table: &mut Table) -> Re
     Ok(outdated)
 }
 
-/// `before` is the database as the statement found it.
+/// Updates indexes after text search objects have changed. `before` is the database before the statement.
 pub(in crate::ddl) async fn renew_indexes(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
     let now = ctx.txn.database();
     let may_have_moved = !now.text_search.is_empty() && !now.schemas.ptr_eq(&before.schemas);

@@ -215,7 +215,7 @@ fn in_use(ty: &Composite, user: &str) -> Error {
     )
 }
 
-/// 0A000 if the type is in a column that `is_affected` accepts.
+/// Fails with 0A000 if the type is used in a column that `is_affected` accepts.
 fn refuse_columns(
     ctx: &StatementContext<'_>,
     ty: &Composite,

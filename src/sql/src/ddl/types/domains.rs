@@ -112,7 +112,7 @@ fn add_check(
     let site = Site::Domain(domain.base.clone());
     Binder::new(ctx, &[]).check_definition(&site, condition)?;
     let sql = stored_text(ctx, &site, condition)?;
-    // What cannot be evaluated is said at once.
+    // Report a condition that cannot be evaluated now, instead of at its first use.
     DomainChecks::validate(&Binder::new(ctx, &[]), domain, &sql)?;
     domain.checks.push(DomainCheck { id: ctx.txn.new_oid(), name, sql, is_unvalidated: false });
     Ok(())

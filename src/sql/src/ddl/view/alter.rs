@@ -12,7 +12,7 @@ use quiver_parser::ddl::{ColumnAction, TableAction};
 use quiver_parser::{StorageChange, folded};
 use std::sync::Arc;
 
-/// ALTER VIEW, and what ALTER TABLE may say of a view.
+/// Runs ALTER VIEW, or ALTER TABLE on a view.
 pub(in crate::ddl) async fn alter_view(
     ctx: &mut StatementContext<'_>,
     found: &Arc<View>,

@@ -70,7 +70,7 @@ pub(in crate::ddl) async fn refresh(
     ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
     // A refresh that this one has waited for must not be replaced by older rows.
     ctx.begin_statement().await?;
-    // The owner wrote the query, so its functions must not run with the privileges of whoever refreshes the view.
+    // The owner wrote the query, so its functions must not run with the privileges of the role that refreshes the view.
     let owner = ctx.txn.catalog().roles.get(&table.owner).cloned();
     let owner =
         owner.ok_or_else(|| Error::unsupported("refreshing a materialized view of a predefined role"))?;
