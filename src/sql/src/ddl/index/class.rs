@@ -204,8 +204,8 @@ pub(in crate::ddl) fn vector_class(
     Ok((*found, (!is_default).then_some(name)))
 }
 
-/// Checks the operator class of a btree or hash key. Returns its name for storing if it compares text by bytes, which these
-/// indexes do in any case.
+/// Checks the operator class of a btree, hash or BRIN key, and returns the name to store, if any. Of the text classes, only the
+/// `_pattern_ops` ones are stored. They compare text by bytes, which these indexes do in any case.
 pub(in crate::ddl) fn key_class(
     method: Method,
     class: Option<&ObjectName>,
