@@ -18,9 +18,9 @@ use quiver_storage::{ComputedValues, Indexed, RowFilter};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// What an index of `table` is over that holds the first output of `plan`, a query over the table alone with the index's
-/// condition as its filter. It goes through the planner as queries do, so that the same expression looks the same. `of`: what kind of
-/// value the output is.
+/// Compiles the source of a vector index of `table` from the first output of `plan`, whose type is `of`. The plan is a query
+/// over the table alone, with the index's condition as its filter. It goes through the planner as queries do, so that equal
+/// expressions end up in the same form.
 pub async fn compile_index(
     engine: &Engine,
     state: &SessionState,
@@ -49,7 +49,7 @@ pub async fn compile_index(
     Ok(Indexed::Computed(Arc::new(indexed_expr(expr.clone(), &pipeline, &columns, of)?)))
 }
 
-/// Whether segments have a flat file of the column.
+/// Whether segments store the column in a flat vector file.
 fn is_plain(table: &Table, column: ColumnId) -> bool {
     let found = table.columns.iter().find(|other| other.id == column);
     found.is_some_and(|column| matches!(column.ty, SqlType::Vector(Some(_))))
@@ -94,8 +94,8 @@ fn indexed_expr(
     })
 }
 
-/// What computes the outputs of `plan`, a query over the table alone with an index's condition as its filter. `data_type`: of the one
-/// output; `None`: all of them are one key, in which NULLs are equal.
+/// Compiles an index key from the outputs of `plan`, a query over the table alone with the index's condition as its filter.
+/// `data_type` is the type of the only output. With `None`, all outputs form one key in which NULLs are equal.
 pub async fn compile_key(
     engine: &Engine,
     state: &SessionState,

@@ -43,17 +43,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// A recursion with more steps, bytes or time begins again as a stream, which counts its memory and stops at a LIMIT.
+/// A recursion that exceeds these steps, bytes or time restarts as a stream, which accounts for its memory and stops at a LIMIT.
 const AT_ONCE_STEPS_MAX: usize = 32;
 const AT_ONCE_BYTES_MAX: usize = 1 << 20;
 const AT_ONCE_TIME_MAX: Duration = Duration::from_millis(1);
-/// After that, so many runs of its plan begin as streams.
+/// After such a restart, this many runs of the plan begin as streams.
 const STREAMED_RUNS: u32 = 64;
-/// A stream returns the rows of up to this many steps together, as long as they have no more bytes.
+/// A stream returns the rows of up to this many steps together, as long as they stay within `TOGETHER_BYTES_MAX`.
 const TOGETHER_STEPS_MAX: usize = 256;
 const TOGETHER_BYTES_MAX: usize = 64 << 10;
 
-/// Puts [`RecursionExec`] in the place of DataFusion's operator. The first rule: joins are planned by how many rows a step is expected to have.
+/// Replaces DataFusion's operator with [`RecursionExec`]. It runs before joins are planned, because their plans depend on the
+/// expected rows of a step.
 #[derive(Debug)]
 pub(crate) struct Recursions;
 
@@ -77,18 +78,18 @@ impl PhysicalOptimizerRule for Recursions {
     }
 }
 
-/// The operator.
+/// The operator that runs a recursive query.
 #[derive(Clone, Debug)]
 pub(crate) struct RecursionExec {
     query: String,
-    /// UNION instead of UNION ALL.
+    /// Whether the query has UNION rather than UNION ALL.
     is_distinct: bool,
     /// Whether the query may have effects. Each step is then a stream, which runs once and only when its rows are read.
     has_effects: bool,
     first: Arc<dyn ExecutionPlan>,
     next: Arc<dyn ExecutionPlan>,
     rows: Arc<StepRows>,
-    /// Runs that are still to begin as streams.
+    /// The number of further runs that will begin as streams.
     streamed_runs: Arc<AtomicU32>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,

@@ -1,7 +1,7 @@
 //! The operator `<@>`, which gives the negated BM25 score of a text, and the type `bm25query`.
 //!
-//! A score depends on the statistics of a whole table. The analyser emits calls that know no table, `search/words/binding.rs` gives each
-//! call its index before planning, and each execution lends the plan its snapshot.
+//! A score depends on the statistics of a whole table. The analyser emits unbound calls, `search/words/binding.rs` binds each
+//! call to its index before planning, and each execution supplies the plan with its snapshot.
 //!
 //! | file | job |
 //! |---|---|

@@ -30,7 +30,7 @@ pub fn is_bm25_score(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if Score::of(&call.func).is_some())
 }
 
-/// The function of one call.
+/// The scalar function of one `<@>` call.
 #[derive(Clone, Debug)]
 pub(crate) struct Score {
     scope: Option<IndexScope>,
@@ -48,7 +48,7 @@ impl Score {
         function.inner().downcast_ref()
     }
 
-    /// This function for a plan. It fails unless there is a `corpus` or its queries can name one.
+    /// Binds the function to a plan. This fails if there is no `corpus` and its queries cannot name one.
     pub(crate) fn bound(
         &self,
         corpus: Option<Corpus>,
@@ -66,7 +66,7 @@ impl Score {
         }))
     }
 
-    /// The index that a query means, and its words.
+    /// The index that a query refers to, and the query's words.
     pub(crate) fn resolved<'a>(&self, query: &'a str) -> Result<(Corpus, &'a str)> {
         let own = || self.corpus.clone().ok_or_else(no_index);
         let Some(scope) = &self.scope else { return Ok((own()?, query)) };

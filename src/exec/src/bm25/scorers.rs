@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// The prepared queries that an execution keeps have at most this many bytes of words.
 const KEPT_BYTES_MAX: usize = 1 << 20;
-/// What a prepared query is charged beside its words.
+/// The bytes that a prepared query is charged besides its words.
 const QUERY_BYTES: usize = 128;
 
 /// A bm25 index and its table, whose statistics a score uses.
@@ -37,7 +37,7 @@ pub(crate) struct PreparedQuery {
     pub(crate) scorer: Arc<Scorer>,
 }
 
-/// What all scores of one plan share. A cached plan has a statement only while it runs.
+/// The state that all scores of one plan share. A cached plan has a statement only while it runs.
 #[derive(Default)]
 pub(crate) struct Scorers(Mutex<State>);
 
@@ -90,7 +90,7 @@ impl Scorers {
         let read: Vec<ColumnId> =
             table.columns.iter().map(|it| it.id).filter(|id| index.reads(*id)).collect();
         access.require_on_columns(table.id, &read, Privileges::SELECT)?;
-        // The score of a text that the role has made up would tell whether hidden rows contain its words.
+        // The score of an arbitrary text would reveal whether hidden rows contain its words.
         if access.is_restricted_on(table) && !of_text.contains(&index.id) {
             let message = format!("permission denied for index {}", index.name);
             return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_detail(

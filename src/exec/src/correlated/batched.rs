@@ -20,7 +20,7 @@ use datafusion::physical_plan::streaming::PartitionStream;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// The subquery over a table of outer rows; puts out its columns and the number of the row that they belong to.
+/// The subquery over a table of outer rows. It returns its own columns and the number of each row's outer row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct BatchedQuery {
     pub(crate) plan: LogicalPlan,
@@ -34,7 +34,7 @@ pub(crate) struct OuterRows {
 }
 
 impl OuterRows {
-    /// The next run is for these values, a row each.
+    /// Sets the outer rows of the next run.
     pub(crate) fn set(&self, values: Vec<ArrayRef>, rows: usize) -> Result<()> {
         // The optimiser has found that the plan needs no outer row.
         if self.schema.fields().is_empty() {
@@ -46,7 +46,7 @@ impl OuterRows {
         Ok(())
     }
 
-    /// Gives up the values of the last run.
+    /// Releases the values of the last run.
     pub(crate) fn forget(&self) {
         *self.rows.lock() = None;
     }
@@ -64,7 +64,7 @@ impl PartitionStream for OuterRows {
 }
 
 impl BatchedQuery {
-    /// `None` if the subquery reads tables, or has to see the inner rows of one outer row by themselves.
+    /// Returns `None` if the subquery reads tables, or must process each outer row separately.
     pub(crate) fn of(apply: &LateralApply) -> Result<Option<BatchedQuery>> {
         let mut fields: Vec<FieldRef> = Vec::new();
         for (name, binding) in apply.names.iter().zip(&apply.bindings) {
@@ -73,7 +73,7 @@ impl BatchedQuery {
         }
         let carried = carried(&apply.names, fields)?;
         let inner = match (apply.gives, apply.inner()) {
-            // One row is as good as many.
+            // The limit does not affect whether a row exists.
             (Gives::Existence, LogicalPlan::Limit(limit))
                 if matches!(limit.get_skip_type()?, SkipType::Literal(0))
                     && matches!(limit.get_fetch_type()?, FetchType::Literal(Some(1..))) =>
@@ -95,7 +95,7 @@ impl BatchedQuery {
         matches!(carried(&[], Vec::new()).and_then(|it| it.of(subquery)), Ok(Some(_)))
     }
 
-    /// The optimised plan with rows of its own to read.
+    /// A copy of the optimised plan with its own source of outer rows.
     pub(crate) fn over_own_rows(&self) -> Result<(LogicalPlan, Arc<OuterRows>)> {
         let mut rows = None;
         let plan = self.plan.clone().transform_up(|node| {

@@ -1,6 +1,6 @@
-//! A correlated subquery as `SELECT outputs FROM source WHERE conditions`, if it can be written so with references to the outer row in
-//! the outputs and conditions only. Then it can be joined: a row of the source belongs to an outer row if the conditions hold of both.
-//! A filter under an outer join, an aggregate, a LIMIT or a set operation cannot be taken out of there.
+//! Flattens a correlated subquery to `SELECT outputs FROM source WHERE conditions`, where only the outputs and conditions
+//! refer to the outer row. It can then become a join, in which a source row matches an outer row if the conditions hold for
+//! the pair. A filter below an outer join, an aggregate, a LIMIT or a set operation cannot be pulled out.
 
 use super::scope::{free, free_in};
 use crate::expressions::effects::varies_in_statement;
@@ -13,25 +13,25 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Distinct, Expr, FetchType, Filter, Limit, LogicalPlan, Projection, SkipType};
 use std::sync::Arc;
 
-/// The parts.
+/// The parts of a flattened subquery.
 #[derive(Debug)]
 pub(super) struct Flat {
-    /// Reads no outer row.
+    /// The source plan, which reads no outer row.
     pub(super) source: LogicalPlan,
-    /// Over the source's columns and the outer row's.
+    /// The conditions, over the columns of the source and of the outer row.
     pub(super) conditions: Vec<Expr>,
-    /// One a column of the subquery, over the same. `None` if it cannot be evaluated outside of it.
+    /// One expression for each column of the subquery, over the same columns. `None` if it cannot be evaluated outside.
     pub(super) outputs: Vec<Option<Expr>>,
-    /// The source has conditions that can fail on rows that belong to no outer row.
+    /// Whether the source has conditions that can fail on rows that match no outer row.
     pub(super) may_fail: bool,
 }
 
-/// What is asked of a subquery.
+/// The result that the outer query needs from a subquery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
     /// The subquery's rows, in any order.
     Rows,
-    /// Whether it has any.
+    /// Whether the subquery has any row.
     Existence,
 }
 
@@ -59,7 +59,7 @@ pub(super) fn flat(plan: &LogicalPlan, asked: Asked) -> Option<Flat> {
     }
 }
 
-/// Whether a limit leaves a row wherever there is one.
+/// Whether a limit keeps at least one row of any non-empty input.
 fn keeps_any(limit: &Limit) -> bool {
     matches!(limit.get_skip_type(), Ok(SkipType::Literal(0)))
         && matches!(limit.get_fetch_type(), Ok(FetchType::Literal(rows)) if rows != Some(0))
@@ -78,7 +78,7 @@ fn filtered(plan: &LogicalPlan, filter: &Filter) -> Option<Flat> {
         }
         return Some(below);
     }
-    // What reads the outer row in a subquery of its own can only run for each.
+    // A condition that reads the outer row and has a subquery of its own must run for each outer row.
     if correlated.iter().any(|condition| has_subquery(condition)) {
         return None;
     }
@@ -93,7 +93,7 @@ fn filtered(plan: &LogicalPlan, filter: &Filter) -> Option<Flat> {
     Some(Flat { source, conditions, outputs, may_fail })
 }
 
-/// The expression with `outputs` in the place of the columns of `schema`. `None` if it is more than a value of one row.
+/// Replaces the columns of `schema` in an expression with `outputs`. Returns `None` unless it is a plain function of one row.
 pub(super) fn over(expr: &Expr, schema: &DFSchema, outputs: &[Option<Expr>]) -> Option<Expr> {
     if has_subquery(expr) || expr.is_volatile() {
         return None;
@@ -127,9 +127,9 @@ pub(super) fn name(prefix: &str, at: usize) -> String {
     format!("{prefix}_{at}")
 }
 
-/// An expression over a source and the outer row as one over what both are joined to; `columns` are those of the source there.
+/// Rewrites an expression over a source and the outer row as one over their join. `columns` maps the source's columns to it.
 pub(super) fn joined(expr: Expr, source: &DFSchema, columns: &dyn Fn(usize) -> Expr) -> Result<Expr> {
-    // Top down and no further: what is put in has columns that mean something else.
+    // Do not descend into a replacement, because its columns belong to a different schema.
     let joined = expr.transform_down(|part| match part {
         Expr::Column(column) => {
             let at = source.index_of_column(&column)?;

@@ -1,4 +1,4 @@
-//! Joins whose right side reads rows of the left one, and joins whose condition holds subqueries.
+//! Rewrites lateral joins, and joins whose condition has correlated subqueries.
 
 use super::flat::{Asked, Flat, column, flat, joined, renamed};
 use super::grouped::only_row;
@@ -20,7 +20,7 @@ use datafusion::logical_expr::{
 use quiver_base::{Error, SqlState};
 use std::sync::Arc;
 
-/// The join as one without subqueries that read its rows; `None` if it is.
+/// Rewrites a join so that no subquery reads its rows. Returns `None` if it needs no change.
 pub(super) fn without_subqueries(join: &Join) -> Result<Option<LogicalPlan>> {
     let read = free(&join.right);
     if !read.is_empty() && read.iter().all(|column| join.left.schema().has_column(column)) {
@@ -37,14 +37,14 @@ fn is_correlated(filter: &Expr, join: &Join) -> bool {
     has_subquery(filter) && reads(filter).iter().any(|read| !read.is_empty() && read.iter().all(known))
 }
 
-/// What must hold of a pair of rows.
+/// The whole join condition, or `None` if it is always true.
 pub(super) fn on(join: &Join) -> Option<Expr> {
     let equalities = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
     let on = conjunction(equalities.chain(join.filter.clone()));
     on.filter(|on| !matches!(on, Expr::Literal(value, _) if *value == true.into()))
 }
 
-/// A lateral join.
+/// Rewrites a lateral join.
 fn lateral(join: &Join) -> Result<LogicalPlan> {
     let or_nulls = match join.join_type {
         JoinType::Inner => false,
@@ -72,13 +72,13 @@ fn lateral(join: &Join) -> Result<LogicalPlan> {
     LateralApply::of_rows(join.left.as_ref().clone(), right, or_nulls, join.schema.clone())
 }
 
-/// The rows of the right side that belong to a row of the left one, which is read by references.
+/// The right side filtered by the join condition, which reads the left row through outer references.
 fn filtered(join: &Join, on: Expr) -> Result<LogicalPlan> {
     let on = referring(on, &join.left, &join.right)?;
     Ok(LogicalPlan::Filter(Filter::try_new(on, join.right.clone())?))
 }
 
-/// An expression over a pair of rows as one over the inner row that refers to the outer one.
+/// Rewrites an expression over a pair of rows as an expression over the inner row with outer references.
 pub(crate) fn referring(expr: Expr, outer: &LogicalPlan, inner: &LogicalPlan) -> Result<Expr> {
     let outer = outer.schema();
     let reference = |part: Expr| match &part {
@@ -95,7 +95,7 @@ pub(crate) fn referring(expr: Expr, outer: &LogicalPlan, inner: &LogicalPlan) ->
     Ok(expr.transform_down(reference)?.data)
 }
 
-/// An inner join of two sides, with no more than the first `k` partners of each `outer` row in an order; `None` if it cannot run so.
+/// An inner join that keeps only the first `k` partners of each `outer` row in an order. `None` if it cannot run that way.
 pub(crate) fn first_for_each(
     join: &Join,
     outer: &LogicalPlan,
@@ -175,7 +175,7 @@ fn rows_beside(
     }
     let found = Expr::Column(Column::new_unqualified(found));
     let value = |output: Expr| {
-        // Without an inner row its columns are NULL, but not what is computed.
+        // Without an inner row its columns are NULL, but an expression over them need not be.
         let computed = or_nulls && !matches!(output, Expr::Column(_));
         let value = over_both(output)?;
         Ok(match computed {
@@ -197,13 +197,13 @@ fn rows_beside(
     beside(join, LogicalPlan::Join(plan), values)
 }
 
-/// A join whose condition holds subqueries that read its rows.
+/// Rewrites a join whose condition has subqueries that read its rows.
 fn condition(join: &Join) -> Result<LogicalPlan> {
     let mut left = Wider::new(join.left.as_ref().clone(), "__left");
     let mut right = Wider::new(join.right.as_ref().clone(), "__right");
     let mut conditions = Vec::new();
     for condition in join.filter.iter().cloned().flat_map(split_conjunction_owned) {
-        // What reads one side alone is a column of that.
+        // A subquery that reads only one side becomes a column of that side.
         let condition = left.with_values(condition, &Reach::UNKNOWN_ROWS)?;
         conditions.push(right.with_values(condition, &Reach::UNKNOWN_ROWS)?);
     }
@@ -229,7 +229,7 @@ fn condition(join: &Join) -> Result<LogicalPlan> {
     columns_of(&join.schema, plan)
 }
 
-/// An outer join with a subquery that reads both sides: the other side's rows are chosen for each row that is kept.
+/// Rewrites an outer join with a subquery that reads both sides. The other side is filtered for each preserved row.
 fn of_each_pair(join: &Join) -> Result<LogicalPlan> {
     let on = on(join).unwrap_or_else(|| lit(true));
     match join.join_type {
@@ -259,7 +259,7 @@ fn of_each_pair(join: &Join) -> Result<LogicalPlan> {
     }
 }
 
-/// The left side's columns and these values, as the join's columns.
+/// Projects the left side's columns and `values` under the names of the join's columns.
 fn beside(join: &Join, plan: LogicalPlan, values: Vec<Expr>) -> Result<LogicalPlan> {
     let columns = join.schema.columns();
     let (left, right) = columns.split_at(join.left.schema().fields().len());

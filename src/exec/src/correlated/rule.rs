@@ -17,7 +17,7 @@ use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// The rule.
+/// The rule that rewrites lateral joins and correlated subqueries.
 #[derive(Debug)]
 pub(crate) struct CorrelatedToJoins;
 
@@ -37,13 +37,13 @@ impl AnalyzerRule for CorrelatedToJoins {
                 None => Transformed::yes(node),
             })
         };
-        // What was not NULL may be now.
+        // A column that was NOT NULL may have become nullable.
         let renew = |node| with_own_schema(with_current_subqueries(node)?).map(Transformed::yes);
         plan.transform_down_up_with_subqueries(join, renew).data()
     }
 }
 
-/// DataFusion marks the right side of a lateral join, and more than that.
+/// Removes unneeded subquery wrappers. DataFusion puts one around the right side of a lateral join, and in other places too.
 fn without_wrappers(plan: LogicalPlan) -> Result<LogicalPlan> {
     let is_right_side = |plan: &LogicalPlan| matches!(plan, LogicalPlan::Subquery(_));
     if !matches!(plan, LogicalPlan::Join(_) | LogicalPlan::SubqueryAlias(_))
@@ -58,7 +58,7 @@ fn without_wrappers(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(plan.data)
 }
 
-/// Whether there is any reference to a row further out.
+/// Whether a plan has any outer reference.
 fn reads_outer_rows(plan: &LogicalPlan) -> bool {
     let mut found = false;
     let visited = plan.apply_with_subqueries(|node| {
@@ -96,7 +96,7 @@ fn is_correlated(plan: &LogicalPlan) -> bool {
     found
 }
 
-/// What asks nothing of other rows comes first: a row left out there costs no subquery.
+/// Rewrites a filter. The uncorrelated conditions are applied first, so that no subquery runs for a row that they reject.
 pub(super) fn in_filter(filter: &Filter) -> Result<LogicalPlan> {
     let (correlated, plain): (Vec<&Expr>, Vec<&Expr>) = split_conjunction(&filter.predicate)
         .into_iter()
@@ -169,7 +169,7 @@ fn in_window(window: &Window) -> Result<LogicalPlan> {
     columns_of(&window.schema, plan)
 }
 
-/// Expressions that nodes above know by their names.
+/// Replaces the subqueries in expressions, and preserves the names by which the nodes above refer to them.
 fn with_values(exprs: &[Expr], wider: &mut Wider) -> Result<Vec<Expr>> {
     let with_value = |expr: &Expr| {
         let name = expr.schema_name().to_string();
@@ -179,7 +179,7 @@ fn with_values(exprs: &[Expr], wider: &mut Wider) -> Result<Vec<Expr>> {
     exprs.iter().map(with_value).collect()
 }
 
-/// Moves what a filter asks of the outer row alone below the subquery that runs for each.
+/// Moves the conditions that read only the outer row below the subquery that runs for each row.
 #[derive(Debug)]
 pub(crate) struct FiltersBeforeSubqueries;
 

@@ -25,7 +25,7 @@ pub(super) fn marked(outer: &LogicalPlan, subquery: &LogicalPlan, name: &str) ->
     Ok(Some(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(join))?)))
 }
 
-/// What the mark of a join is qualified with: the name of its right side.
+/// The qualifier of a join's mark column, which is the name of the join's right side.
 const MARKS: &str = "__inner";
 
 fn join(outer: &LogicalPlan, subquery: &LogicalPlan, join_type: JoinType) -> Result<Option<LogicalPlan>> {

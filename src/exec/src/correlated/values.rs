@@ -16,7 +16,7 @@ use datafusion::logical_expr::expr::{Case, Exists};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Subquery};
 use std::sync::Arc;
 
-/// Whether a subquery is correlated, and with this row alone: what reads a row further out waits until that one is dealt with.
+/// Whether a subquery is correlated with this row only. If it reads a row further out, that row must be bound first.
 pub(super) fn reads_only(subquery: &LogicalPlan, row: &LogicalPlan) -> bool {
     let read = free(subquery);
     !read.is_empty() && read.iter().all(|column| row.schema().has_column(column))
@@ -36,7 +36,7 @@ pub(super) fn has_correlated(expr: &Expr, input: &LogicalPlan) -> bool {
 /// A plan that grows by a column for each subquery.
 pub(super) struct Wider {
     pub(super) plan: LogicalPlan,
-    /// What the names of the columns begin with.
+    /// The prefix of the new columns' names.
     prefix: &'static str,
 }
 
@@ -67,7 +67,7 @@ impl Wider {
         Wider { plan, prefix }
     }
 
-    /// A name for a new column: no other column of the row has its number.
+    /// A name for a new column, made unique by the column's position.
     fn next_name(&self) -> String {
         format!("{}_{}", self.prefix, self.plan.schema().fields().len())
     }
@@ -164,7 +164,7 @@ fn only_where(when: &Expr, value: Expr) -> Expr {
     Expr::Case(Case::new(None, vec![(Box::new(when.clone()), Box::new(value))], None))
 }
 
-/// Whether a subquery works something out of the outer row that fails on ordinary values.
+/// Whether a subquery has an expression over the outer row that can fail on ordinary values.
 fn may_fail_on_outer(subquery: &LogicalPlan) -> Result<bool> {
     let nothing = DFSchema::empty();
     let fails = |part: &Expr| {
@@ -184,7 +184,7 @@ fn may_fail_on_outer(subquery: &LogicalPlan) -> Result<bool> {
     Ok(found)
 }
 
-/// The subqueries of an expression that it has the values of, each with the columns that it reads of rows outside.
+/// The outer columns that each subquery of an expression reads.
 pub(super) fn reads(expr: &Expr) -> Vec<Vec<Column>> {
     let mut found = Vec::new();
     // The closure never fails.

@@ -28,7 +28,7 @@ pub(crate) type Output = (Arc<dyn PhysicalExpr>, String);
 /// The expression with column `i` replaced by `outputs[i]`.
 pub(crate) fn substitute(expr: Arc<dyn PhysicalExpr>, outputs: &[Output]) -> Result<Arc<dyn PhysicalExpr>> {
     let substituted = expr.transform_down(|expr| match expr.downcast_ref::<Column>() {
-        // What is put in has columns of its own, which mean something else: do not go into it.
+        // Do not descend into a replacement, because its columns belong to a different schema.
         Some(column) => {
             Ok(Transformed::new(outputs[column.index()].0.clone(), true, TreeNodeRecursion::Jump))
         }
@@ -60,7 +60,7 @@ pub(crate) fn under_number_key(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn 
     under_numeric_key(expr).or_else(|| under_one_zero(expr))
 }
 
-/// Whether two expressions over the table are the same. Names of columns do not matter, places do.
+/// Whether two expressions over the table are the same. Columns are compared by position, not by name.
 pub(crate) fn same(a: &Arc<dyn PhysicalExpr>, b: &Arc<dyn PhysicalExpr>) -> bool {
     if let (Some(a), Some(b)) = (a.downcast_ref::<Column>(), b.downcast_ref::<Column>()) {
         return a.index() == b.index();

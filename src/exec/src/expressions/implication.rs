@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Whether every row that passes `filters` passes `wanted`. Only what is plain to see counts: in doubt it is not implied.
+/// Whether every row that passes `filters` passes `wanted`. The test is conservative, and returns false when in doubt.
 pub fn implies(filters: &[Arc<dyn PhysicalExpr>], wanted: &[Arc<dyn PhysicalExpr>]) -> bool {
     let is_implied = |wanted: &Arc<dyn PhysicalExpr>| filters.iter().any(|filter| follows(filter, wanted));
     wanted.iter().all(|wanted| {
@@ -150,7 +150,7 @@ fn constant(expr: &Arc<dyn PhysicalExpr>) -> Option<&ScalarValue> {
     expr.downcast_ref::<Literal>().map(Literal::value).filter(|value| !value.is_null())
 }
 
-/// `value op bound`; not, if they cannot be compared. Floats are not: NaN is greater than all numbers in SQL.
+/// Whether `value op bound` holds. It is false for incomparable values and for floats, because SQL sorts NaN above all numbers.
 fn holds(value: &ScalarValue, op: Operator, bound: &ScalarValue) -> bool {
     let floats = matches!(value.data_type(), DataType::Float16 | DataType::Float32 | DataType::Float64);
     let Some(order) = value.partial_cmp(bound).filter(|_| !floats) else { return false };
@@ -164,7 +164,7 @@ fn holds(value: &ScalarValue, op: Operator, bound: &ScalarValue) -> bool {
     }
 }
 
-/// Whether `x own value` means `x op bound`.
+/// Whether `x own value` implies `x op bound`.
 fn beyond(own: Operator, value: &ScalarValue, op: Operator, bound: &ScalarValue) -> bool {
     match (own, op) {
         (Operator::Lt, Operator::Lt | Operator::LtEq) | (Operator::LtEq, Operator::LtEq) => {

@@ -1,5 +1,6 @@
-//! Merge joins over btree indexes. They replace hash joins whose smaller side would not fit in memory, and all that they can if
-//! `enable_hashjoin` is off. The join itself is DataFusion's; its sides are index scans, so nothing is sorted or held whole.
+//! Merge joins over btree indexes. They replace hash joins whose smaller side would not fit in memory, and every eligible
+//! hash join if `enable_hashjoin` is off. The join itself is DataFusion's. Its sides are index scans, so nothing is sorted
+//! or held in memory as a whole.
 
 use crate::context::BATCH_ROWS;
 use crate::expressions::columns::{outputs_of, substitute};
@@ -28,13 +29,14 @@ use datafusion::physical_plan::{
 use std::fmt;
 use std::sync::Arc;
 
-/// A hash table is too large from this share of the memory limit on: its rows are copied once while it is built.
+/// A hash table is too large at the memory limit divided by this number, because its rows are copied once while it is built.
 const HASH_SHARE: usize = 3;
-/// Bytes that a row takes in a hash table beside its values.
+/// The bytes that a row takes in a hash table besides its values.
 const HASH_ENTRY_BYTES: usize = 32;
-/// Bytes that a value of varying length is assumed to have.
+/// The assumed size of a variable-length value.
 const VARYING_BYTES: usize = 64;
-/// A batch of a merge join takes up to this share of the memory limit, even if such values are as long as `LONG_BYTES`. The join holds several.
+/// A batch of a merge join takes at most the memory limit divided by this number, even if variable-length values have
+/// `LONG_BYTES`. The join holds several batches.
 const BATCH_SHARE: usize = 64;
 const LONG_BYTES: usize = 32 << 10;
 
@@ -72,7 +74,7 @@ impl ChooseMergeJoins {
             }
             MergeJoins::Always => true,
         };
-        // NOT IN has to know of a NULL before it returns any row.
+        // NOT IN must have seen any NULL before it returns a row.
         if !is_wanted || join.null_aware || join.contains_projection() {
             return None;
         }
@@ -114,8 +116,8 @@ impl<'a> Side<'a> {
         Some(Side { plan, projection, scan })
     }
 
-    /// Estimates a hash table of its rows. Returns `None` if nothing tells how many rows pass the filter: they may be few, and then a hash join
-    /// looks their partners up.
+    /// Estimates the size of a hash table of this side's rows. Returns `None` if the number of rows that pass the filter is
+    /// unknown. They may be few, in which case a hash join looks up their partners.
     fn hash_bytes(&self) -> Option<usize> {
         let row_bytes = row_bytes(&self.plan.schema(), VARYING_BYTES) + HASH_ENTRY_BYTES;
         Some((self.scan.known_rows()? as usize).saturating_mul(row_bytes))
@@ -133,7 +135,7 @@ impl<'a> Side<'a> {
         key.downcast_ref().filter(is_widened).map_or(&key, CastExpr::expr).downcast_ref().cloned()
     }
 
-    /// The side read in the order of these keys, if an index has it.
+    /// A plan that reads this side in the order of these keys, if an index provides that order.
     fn ordered<'k>(
         &self,
         keys: impl Iterator<Item = &'k Arc<dyn PhysicalExpr>>,
@@ -147,7 +149,8 @@ impl<'a> Side<'a> {
     }
 }
 
-/// DataFusion's merge join over one partition. Left to itself, DataFusion would partition both sides by hash, which holds rows back without a bound.
+/// DataFusion's merge join, restricted to one partition. DataFusion would otherwise partition both sides by hash, which can
+/// buffer any number of rows.
 #[derive(Debug)]
 struct MergeJoinExec {
     join: Arc<dyn ExecutionPlan>,
@@ -156,7 +159,7 @@ struct MergeJoinExec {
 }
 
 impl MergeJoinExec {
-    /// Promises the order of the left side only. DataFusion adds that of the right side, which the NULLs of an outer join break.
+    /// Declares only the order of the left side. DataFusion also declares the right side's, which an outer join's NULLs break.
     fn new(join: Arc<dyn ExecutionPlan>, kind: JoinType) -> MergeJoinExec {
         let mut known = join.properties().eq_properties.clone();
         known.clear_orderings();

@@ -27,7 +27,7 @@ use std::sync::Arc;
 /// Batches of a branch that may wait while an earlier branch is read.
 const BATCHES_AHEAD: usize = 2;
 
-/// Puts [`AppendExec`] where a union's partitions would be merged as they come. The last rule.
+/// Inserts [`AppendExec`] where a union's partitions would otherwise be merged in arrival order.
 #[derive(Debug)]
 pub(crate) struct UnionsInOrder;
 
@@ -67,8 +67,8 @@ impl PhysicalOptimizerRule for UnionsInOrder {
     }
 }
 
-/// Whether a plan puts out the partitions of a union, each with its rows in order, or what is collected of each: array_agg
-/// collects in the order of the partitions.
+/// Whether a plan returns the partitions of a union, each with its rows in order, or a partial aggregate of each.
+/// `array_agg` combines partial aggregates in the order of the partitions.
 fn is_union(plan: &Arc<dyn ExecutionPlan>) -> bool {
     if plan.name() == SCALAR_SUBQUERIES {
         // Its other inputs are the subqueries.
@@ -81,7 +81,7 @@ fn is_union(plan: &Arc<dyn ExecutionPlan>) -> bool {
     role(plan) == Role::Unites || (passes_on && plan.children().into_iter().all(is_union))
 }
 
-/// The input's partitions as one, in their order.
+/// Concatenates the partitions of its input in order.
 #[derive(Debug)]
 pub(crate) struct AppendExec {
     input: Arc<dyn ExecutionPlan>,
@@ -156,7 +156,7 @@ impl ExecutionPlan for AppendExec {
                 .try_flatten()
                 .boxed()
         } else {
-            // Each begins when it comes into the window of `concurrency`; dropping a stream stops its branch.
+            // Up to `concurrency` branches run ahead. Dropping a stream stops its branch.
             let begun = stream::iter(branches)
                 .map(move |branch| std::future::ready(begin(&input, branch, task.clone())));
             begun.buffered(concurrency).flatten().boxed()
@@ -170,7 +170,7 @@ impl ExecutionPlan for AppendExec {
     }
 }
 
-/// A branch that runs by itself, until it is some batches ahead of who reads it.
+/// Starts a branch in its own task, which runs at most a few batches ahead of its consumer.
 fn begin(input: &Arc<dyn ExecutionPlan>, branch: usize, task: Arc<TaskContext>) -> SendableRecordBatchStream {
     let mut running = RecordBatchReceiverStreamBuilder::new(input.schema(), BATCHES_AHEAD);
     let (batches, input) = (running.tx(), input.clone());

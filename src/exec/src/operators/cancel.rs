@@ -26,9 +26,9 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// Lets tasks of operators work for the statement of whoever starts them.
+/// Makes the tasks that operators spawn inherit the interrupt flag of the spawning statement.
 pub(crate) fn hand_on_interrupts() {
-    // One for the process; whoever comes later finds the same.
+    // The tracer is set once for the process. A later call fails harmlessly.
     let _ = set_join_set_tracer(&HandsOn);
 }
 
@@ -51,7 +51,7 @@ impl JoinSetTracer for HandsOn {
     }
 }
 
-/// The rule that makes plans stoppable. It comes after the rules that look for joins below other operators.
+/// The rule that makes plans cancellable. It comes after the rules that look for joins below other operators.
 #[derive(Debug)]
 pub(crate) struct Stops;
 
@@ -93,7 +93,7 @@ fn asking(filter: &JoinFilter) -> JoinFilter {
     JoinFilter::new(expr, filter.column_indices().to_vec(), filter.schema().clone())
 }
 
-/// An expression that fails once its statement is to stop.
+/// Wraps an expression so that it fails once its statement is cancelled.
 #[derive(Debug)]
 pub(crate) struct Asking(pub(crate) Arc<dyn PhysicalExpr>);
 

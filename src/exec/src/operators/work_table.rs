@@ -31,9 +31,9 @@ use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-/// How many rows a step is expected to have: a join begins with them.
+/// The expected number of rows in a step. It is small, so that a join reads them first.
 const ROWS_EXPECTED: usize = 10;
-/// More bytes are not copied to be in one batch.
+/// Rows that are larger than this in total are not copied into a single batch.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Where an execution finds the rows.
@@ -51,7 +51,7 @@ enum Supply {
 
 quiver_base::opaque_debug!(Supply);
 
-/// Stands for such rows in a query.
+/// The table provider for such rows.
 #[derive(Debug)]
 pub struct WorkTable {
     name: String,
@@ -61,12 +61,12 @@ pub struct WorkTable {
 }
 
 impl WorkTable {
-    /// A recursive query's own name, where its recursive term reads it.
+    /// The table that a recursive term reads under the name of its own query.
     pub fn new(name: &str, schema: SchemaRef) -> WorkTable {
         WorkTable { name: name.to_owned(), schema, supply: Supply::Step, system: None }
     }
 
-    /// The rows at a place of [`QueryContext::given`].
+    /// The rows at a position of [`QueryContext::given`].
     pub(crate) fn given(place: usize, schema: SchemaRef) -> WorkTable {
         WorkTable { name: String::new(), schema, supply: Supply::Given(place), system: None }
     }
@@ -111,7 +111,7 @@ impl TableProvider for WorkTable {
         TableType::Temporary
     }
 
-    // As `async_trait` writes it, but without a future that holds `filters`: see `CollectionTable`.
+    // The signature that `async_trait` generates, but without a future that holds `filters`. See `CollectionTable`.
     fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
         &'life0 self,
         state: &'life1 dyn Session,
@@ -150,7 +150,7 @@ impl WorkTable {
     }
 }
 
-/// Rows on their way from one step to the next.
+/// The rows that one step of a recursion passes to the next.
 #[derive(Debug, Default)]
 pub(crate) struct StepRows {
     in_memory: Mutex<Option<Vec<RecordBatch>>>,
@@ -169,7 +169,7 @@ pub(crate) fn coalesced(rows: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
 }
 
 impl StepRows {
-    /// What the next step reads.
+    /// Sets the rows that the next step reads.
     pub(crate) fn set(&self, rows: Vec<RecordBatch>) -> Result<()> {
         self.forget();
         *self.in_memory.lock() = Some(coalesced(rows)?);
@@ -194,13 +194,13 @@ impl StepRows {
         in_memory.or_else(|| self.stored.lock().as_ref().map(|(_, count)| *count))
     }
 
-    /// No step is on.
+    /// Drops the rows, because no step is running.
     pub(crate) fn forget(&self) {
         (*self.in_memory.lock(), *self.stored.lock()) = (None, None);
     }
 }
 
-/// Gives them to the step that runs.
+/// The operator that returns the rows of a work table.
 #[derive(Clone, Debug)]
 pub(crate) struct WorkTableExec {
     pub(crate) query: String,
@@ -245,7 +245,7 @@ impl WorkTableExec {
         matches!(self.supply, Supply::Intermediate(_) | Supply::Fixed(_))
     }
 
-    /// The rows, as the plan above calls them.
+    /// The projected rows, with the column names that the plan above expects.
     pub(crate) fn read(&self, context: Option<&QueryContext>) -> Result<Vec<RecordBatch>> {
         let of_step = self.rows.in_memory.lock();
         let rows = match &self.supply {
@@ -255,7 +255,7 @@ impl WorkTableExec {
             Supply::Fixed(rows) => Some(rows.as_ref()),
         };
         let Some(rows) = rows else {
-            // DataFusion takes a term that reads them in a subquery alone for one that is not recursive.
+            // DataFusion treats a term as non-recursive if it reads the work table only in a subquery.
             let query = &self.query;
             let message =
                 format!("recursive reference to query \"{query}\" must not appear within a subquery");

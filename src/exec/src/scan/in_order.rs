@@ -13,7 +13,7 @@ use quiver_storage::{FirstRows, IndexScan, Locator, OrderKey, RowFilter, Snapsho
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-/// Rows that an index has named.
+/// The rows that an index has found.
 #[derive(Clone, Debug)]
 pub(super) struct Found {
     /// It is `None` if the rows were found at the beginning of the table instead.
@@ -22,12 +22,12 @@ pub(super) struct Found {
     pub(super) rows: Vec<Vec<(RowId, Locator)>>,
 }
 
-/// What the partitions of a scan know of the rows that come first: one finds them for all.
+/// The first rows, which one partition of a scan finds and all partitions share.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FirstFound(Arc<OnceLock<Option<Found>>>);
 
 impl CollectionScanExec {
-    /// The scan for some of its rows; `None` if no index can find them.
+    /// The scan restricted to the needed rows, or `None` if no index can find them.
     pub(crate) fn with_first_rows(&self, needed: FirstRows<PhysicalSortExpr>) -> Option<CollectionScanExec> {
         if let ranking @ Some(_) = self.ranking_of(&needed) {
             return Some(CollectionScanExec { ranking, first: FirstFound::default(), ..self.clone() });
@@ -57,7 +57,7 @@ impl CollectionScanExec {
         })
     }
 
-    /// The scan for some of the rows that the join above has partners for; `None` if no index can find them.
+    /// The scan restricted to the needed rows among those with a join partner, or `None` if no index can find them.
     pub(crate) fn with_first_partners(
         &self,
         needed: FirstRows<PhysicalSortExpr>,
@@ -66,7 +66,7 @@ impl CollectionScanExec {
         Some(CollectionScanExec { wanted_partners, first: FirstFound::default(), ..self.clone() })
     }
 
-    /// The rows that are needed, and perhaps more, found once for all partitions; `None` if no index tells them.
+    /// A superset of the needed rows, found once for all partitions. `None` if no index can find them.
     pub(super) fn first_found(
         &self,
         shards: &[(ShardId, Arc<Snapshot>)],
@@ -79,7 +79,7 @@ impl CollectionScanExec {
         self.first.0.get_or_init(|| self.find_first(shards, layout, filter)).as_ref()
     }
 
-    /// Looks up the rows that are needed, and perhaps more; `None` if no index tells them.
+    /// Looks up a superset of the needed rows. Returns `None` if no index can find them.
     pub(super) fn find_first(
         &self,
         shards: &[(ShardId, Arc<Snapshot>)],
@@ -110,7 +110,7 @@ impl CollectionScanExec {
         self.wanted.as_ref().filter(|it| is_plain && it.group_by.is_empty()).map(|it| it.rows)
     }
 
-    /// Whether no read can wait for another machine.
+    /// Whether all data is local, so that no read can wait for the network.
     pub(crate) fn is_local(&self, statement: &dyn Statement) -> Result<bool> {
         Ok(self.local_shards(statement)?.is_some())
     }
@@ -137,7 +137,7 @@ impl CollectionScanExec {
         Ok((CollectionScanExec { wanted, page, ..whole }, skipped))
     }
 
-    /// The index in whose order the needed rows are read and whether from its end, as far as is known when it is planned.
+    /// The index that provides the needed rows in order, and whether it is read backwards, as far as is known at planning time.
     pub(crate) fn order_index(&self) -> Option<(IndexId, bool)> {
         let (layout, wanted) = (self.layout.as_ref()?, self.wanted.as_ref()?);
         let filter = self.predicate.as_ref().and_then(|predicate| predicate.known());

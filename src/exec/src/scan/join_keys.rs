@@ -67,7 +67,7 @@ impl CollectionScanExec {
         }
     }
 
-    /// Whether a key over the output is a column in which each row has a value of its own.
+    /// Whether a key over the output is a unique, NOT NULL column.
     pub(crate) fn identifies_rows(&self, key: &Expression) -> bool {
         let id = key.downcast_ref::<Column>().and_then(|column| self.stored_id(column));
         let is_required =
@@ -81,7 +81,7 @@ impl CollectionScanExec {
     }
 }
 
-/// The unique index over nothing but the column.
+/// The unique index on this column alone.
 pub(crate) fn unique_key(table: &Table, column: ColumnId) -> Option<&Index> {
     table.indexes.iter().find(|index| {
         let [key] = index.columns.as_slice() else { return false };

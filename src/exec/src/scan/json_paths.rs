@@ -10,7 +10,7 @@ const KEYS_MAX: usize = 100;
 /// The keys that lead from the root to an item, or `None` if they are not known.
 type Place<'a> = Option<Vec<&'a str>>;
 
-/// The documents whose leaves a document has if the path finds an item in it, or else if the path is a predicate that is true for it.
+/// The documents whose leaves a document must have for the path to find an item in it or, with `is_predicate`, to be true.
 pub(super) fn required_documents(path: &str, is_predicate: bool) -> Option<Formula<String>> {
     let expr = JsonPath::parse(path).ok()?.expr;
     let mut required = Vec::new();
@@ -27,7 +27,7 @@ fn all(required: Vec<Formula<String>>) -> Option<Formula<String>> {
     (!required.is_empty()).then_some(Formula::All(required))
 }
 
-/// Appends what a document has if the expression finds an item, and returns the place of that item.
+/// Appends the leaves that a document must have for the expression to find an item, and returns that item's place.
 fn follow<'a>(expr: &'a Expr, current: &Place<'a>, required: &mut Vec<Formula<String>>) -> Place<'a> {
     let mut place = match expr.head {
         Head::Root => Some(Vec::new()),
@@ -45,7 +45,7 @@ fn follow<'a>(expr: &'a Expr, current: &Place<'a>, required: &mut Vec<Formula<St
     place
 }
 
-/// Appends what a document has if the predicate is true for an item at the current place.
+/// Appends the leaves that a document must have for the predicate to be true for an item at the current place.
 fn require<'a>(predicate: &'a Predicate, current: &Place<'a>, required: &mut Vec<Formula<String>>) {
     match predicate {
         Predicate::And(operands) => operands.iter().for_each(|operand| require(operand, current, required)),

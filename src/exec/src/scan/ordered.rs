@@ -31,10 +31,10 @@ use tokio::task::spawn_blocking;
 /// The order in which both sides of a merge join are read.
 pub(crate) const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: false };
 
-/// Rows of the first fetch, which shows how long rows are.
+/// The number of rows in the first fetch, which measures the size of a row.
 const FIRST_ROWS: usize = 8;
-/// A fetch takes up to this share of the memory limit. Rows in index order are scattered over the table's blocks, and each fetch decodes the
-/// blocks that the cache lacks, so fetches should be few.
+/// A fetch takes at most the memory limit divided by this number. Rows in index order are scattered over the table's blocks,
+/// and each fetch decodes the blocks that the cache lacks, so fetches should be few.
 const FETCH_SHARE: usize = 32;
 const FETCH_BYTES_MAX: usize = 64 << 20;
 /// Bytes that locate a row while it is fetched.
@@ -116,7 +116,7 @@ impl OrderedScanExec {
 /// A shard with the operator and the filter that are bound to its table.
 type OrderedShard = (Arc<OrderedScanExec>, Option<Arc<dyn RowFilter>>, ShardId, Arc<Snapshot>);
 
-/// Reads one shard, a fetch at a time. It holds no thread between fetches: a join of many shards would take all that there are.
+/// Reads one shard, a fetch at a time. It holds no thread between fetches, or a join of many shards would use up all threads.
 struct ShardReader {
     exec: Arc<OrderedScanExec>,
     statement: Arc<dyn Statement>,
@@ -124,7 +124,7 @@ struct ShardReader {
     snapshot: Arc<Snapshot>,
     filter: Option<Arc<dyn RowFilter>>,
     position: IndexPosition,
-    /// Rows of the next fetch.
+    /// The number of rows in the next fetch.
     fetch_rows: usize,
     fetch_bytes: usize,
     batch_rows: usize,
@@ -164,11 +164,11 @@ impl ShardReader {
         let fetched = snapshot.fetch(&layout, &locators(&rows), &scan.stored_columns())?;
         self.memory.try_resize(batch_bytes(&fetched)).map_err(from_datafusion)?;
         row_bytes += batch_bytes(&fetched) / rows.len().max(1);
-        // Growing by steps keeps the first rows quick.
+        // The fetches grow gradually, so that the first rows arrive quickly.
         self.fetch_rows = (self.fetch_bytes / row_bytes).clamp(1, looked_at * 8);
         let row_ids: Vec<RowId> = rows.iter().map(|(id, _)| *id).collect();
         let batch = RecordBatch::try_new(scan.schema(), scan.output_columns(&fetched, self.shard, &row_ids))?;
-        // The join counts a slice as large as the arrays that it is cut from, so pieces are copies.
+        // The join would account a slice at the size of its whole arrays, so the pieces are copies.
         let piece = |start: usize| {
             let places: UInt32Array =
                 (start as u32..rows.len().min(start + self.batch_rows) as u32).collect();
@@ -178,7 +178,7 @@ impl ShardReader {
     }
 }
 
-/// Whether an index orders values of this type as Arrow compares them, with keys that are never cut.
+/// Whether an index orders values of this type as Arrow compares them, with keys that are never truncated.
 pub(super) fn sorts_alike(ty: &DataType) -> bool {
     use DataType::{Boolean, Date32, Decimal128, FixedSizeBinary, Timestamp};
     ty.is_signed_integer()

@@ -64,7 +64,7 @@ impl CollectionScanExec {
         is_rank.then(|| Arc::new(Ranking { key, unknowns, descending, rows, with_ties }))
     }
 
-    /// Looks up the best rows, and perhaps more; `None` if no index tells them.
+    /// Looks up the best rows, and perhaps more. Returns `None` if no index can find them.
     pub(super) fn find_best(
         &self,
         shards: &[(ShardId, Arc<Snapshot>)],

@@ -27,7 +27,7 @@ const RUN_ROWS: usize = 64;
 /// One of so many rows is assumed to pass a condition of which nothing is known.
 pub(super) const UNKNOWN_FILTER_SHARE: u64 = 5;
 
-/// The access of a scan to the statement that plans it. The references are weak, because a cached plan must not hold a snapshot.
+/// A scan's access to the statement that plans it. The references are weak, because a cached plan must not hold a snapshot.
 #[derive(Debug)]
 pub(crate) struct Sampler {
     statement: Weak<dyn Statement>,
@@ -128,7 +128,7 @@ impl CollectionScanExec {
         let of_table = |table: &Arc<Table>| {
             let own = |id: &ColumnId| table.counterpart(&self.table, *id).map(|column| column.id);
             let columns = columns.iter().map(own).collect::<Option<Vec<_>>>()?;
-            // Planning does not wait for another machine.
+            // Planning must not wait for the network.
             let snapshot =
                 statement.unrecorded_snapshots(table).ok()?.into_iter().next().filter(|it| it.is_local())?;
             let rows =

@@ -8,17 +8,17 @@ use datafusion::physical_expr::expressions::{BinaryExpr, Column, DynamicFilterPh
 use quiver_catalog::Table;
 use std::sync::Arc;
 
-/// A bound that gets tighter while the sort goes on.
+/// A bound that tightens as the sort proceeds.
 #[derive(Clone, Debug)]
 pub(crate) struct SortBound {
-    /// Over the table provider's columns.
+    /// The bound as a filter over the table provider's columns.
     pub(crate) filter: Arc<dyn PhysicalExpr>,
-    /// Whether the largest values come first: they are the newest rows' where values rise.
+    /// Whether the largest values come first. In a column that grows over time, they belong to the newest rows.
     pub(crate) descending: bool,
 }
 
 impl SortBound {
-    /// The condition by now. The same one is the same pointer.
+    /// The current condition. The pointer stays the same until the condition changes.
     pub(crate) fn current(&self) -> Result<Option<Arc<dyn PhysicalExpr>>> {
         self.filter
             .downcast_ref::<DynamicFilterPhysicalExpr>()
@@ -27,7 +27,7 @@ impl SortBound {
     }
 }
 
-/// `c IS NULL OR c > 5` as `c > 5` where a column has no NULLs: an index finds rows by that.
+/// Rewrites `c IS NULL OR c > 5` as `c > 5` for a NOT NULL column, so that an index can serve it.
 pub(crate) fn without_nulls(
     expr: Arc<dyn PhysicalExpr>,
     table: &Table,

@@ -14,7 +14,7 @@ use quiver_storage::{Allowed, Formula, LexemeQuery, LookupKind};
 use quiver_text::Query;
 use std::sync::Arc;
 
-/// A condition as a test of one operand, which an index may have, against the value of the other.
+/// A condition that tests one operand, which may be indexed, against the value of the other.
 #[derive(Clone, Debug)]
 pub(crate) struct TermCondition {
     pub(crate) indexed: Expression,
@@ -93,7 +93,7 @@ impl TermCondition {
         }
     }
 
-    /// What the condition allows of the indexed operand if the other one has this value.
+    /// The constraint on the indexed operand if the other operand has this value.
     pub(crate) fn allowed(&self, value: &ScalarValue) -> Option<Allowed> {
         let text = || value.try_as_str().flatten();
         Some(match &self.test {
@@ -131,7 +131,7 @@ pub(crate) fn tsquery(value: &ScalarValue) -> Option<Query> {
     Query::decode(carrier).ok()
 }
 
-/// The pattern of the texts that contain this one.
+/// The LIKE pattern that matches all texts containing `text`.
 fn containing(text: &str) -> Formula<String> {
     Formula::One(format!("%{}%", text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_")))
 }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 const ROW_NANOS: u64 = 10;
 /// The part of that which remains if the filter is evaluated only for the distinct values of fields.
 const DICTIONARY_ROW_NANOS: u64 = 3;
-/// The time that each function call or look-up in a set adds to that.
+/// The time that each function call or set lookup adds to `ROW_NANOS`.
 const CALL_NANOS: u64 = 15;
 /// The same for a call on a text, an array or a JSON document.
 const LONG_CALL_NANOS: u64 = 100;
@@ -36,8 +36,8 @@ const CANDIDATE_DIMENSIONS: u64 = 384;
 /// many rows, up to a maximum.
 const CANDIDATE_ROWS: u64 = 1 << 17;
 const SEGMENT_WEIGHT_MAX: u64 = 6;
-/// A bitmap that takes less than this is always built. Each round is charged as much beside its candidates, so that a repeated
-/// filter soon gets its bitmap.
+/// A bitmap that takes less than this is always built. Each round is also charged this much on top of its candidates, so
+/// that a repeated filter soon gets its bitmap.
 const ROUND_NANOS: u64 = 200_000;
 /// The larger samples that follow an inconclusive one, as their rows in each place, and the time of a bitmap that is worth each.
 const LARGER_SAMPLES: [(u32, u64); 2] = [(8, 4_000_000), (32, 20_000_000)];
@@ -73,7 +73,7 @@ pub(super) struct FilteredSearch<'a> {
     pub(super) view: &'a TableView,
     /// Whether query nodes share the search, and so may have the filter's bitmaps.
     pub(super) is_spread: bool,
-    /// The predicate from which the query's filter was prepared, and the columns that it is over.
+    /// The predicate from which the query's filter was prepared, and the schema of its columns.
     pub(super) predicate: (&'a Predicate, &'a Schema),
     pub(super) k: usize,
     /// The query of an approximate search, whose answer may differ between the two ways.
@@ -123,7 +123,7 @@ impl FilteredSearch<'_> {
         let segments = shards.iter().flat_map(|(_, snapshot)| snapshot.segments());
         let rows = segments.map(|(_, size, _)| u64::from(size.rows));
         let nanos = self.vector.map_or(CANDIDATE_NANOS, |vector| candidate_nanos(vector.len(), rows));
-        // The first shard keeps the account of the whole table.
+        // The first shard tracks the cost for the whole table.
         let is_cheaper = |wanted: usize| {
             let cost = ROUND_NANOS + wanted as u64 * (nanos + row_nanos);
             is_repeated

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-/// What takes longer has a thread of its own, so as not to hold up what else its thread has to do.
+/// A search that takes longer gets its own thread, so that it does not hold up the worker's other tasks.
 const QUICK_MAX: Duration = Duration::from_millis(3);
 
-/// What takes so long by the clock waits for more than its turn: a disk, or other threads.
+/// A search whose wall-clock time exceeds this is waiting for more than the CPU, such as for a disk or for other threads.
 const WAIT_MAX: Duration = Duration::from_millis(20);
 
-/// A moment of the thread that it is made on. Of the thread's own time, as all searches seem to take long when there are more threads than
-/// processors, and then to hand them over costs most.
+/// A point in the current thread's CPU time and in wall-clock time. CPU time matters because all searches seem slow when there
+/// are more threads than CPUs, which is just when handing them to another thread costs most.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment(Timespec, Instant);
 
@@ -23,7 +23,8 @@ impl Moment {
         Moment(clock_gettime(ClockId::ThreadCPUTime), Instant::now())
     }
 
-    /// Processor time since then, to be asked on the same thread; time by the clock, which is no less, if that is short enough or very long.
+    /// The CPU time since this moment. Call it on the same thread. Returns the wall-clock time instead, which is never less,
+    /// if that is short enough or very long.
     pub(super) fn elapsed(self) -> Duration {
         self.took(self.1.elapsed())
     }
@@ -37,10 +38,10 @@ impl Moment {
     }
 }
 
-/// Shared by all runs of a plan.
+/// The duration of a plan's last search, shared by all its runs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pace {
-    /// Microseconds of the last search, and one more; 0 if there was none.
+    /// The duration in microseconds plus one, or 0 if there has been no search.
     last: Arc<AtomicU64>,
 }
 
@@ -50,7 +51,7 @@ impl Pace {
         self.last.store(micros.saturating_add(1), Ordering::Relaxed);
     }
 
-    /// Whether the next search is expected to be quick; and there is another worker, in case it is not.
+    /// Whether the next search is expected to be quick, and the runtime has another worker in case it is not.
     pub(super) fn is_quick(&self) -> bool {
         let last = self.last.load(Ordering::Relaxed);
         let is_quick = last > 0 && u128::from(last) <= QUICK_MAX.as_micros();

@@ -1,4 +1,4 @@
-//! The rows that a search has found in any number of partitions, until their columns are fetched.
+//! Holds the rows that a search has found, in any number of partitions, until their columns are fetched.
 
 use super::shards::{Source, TableView, Wanted, compare_distances};
 use arrow::array::UInt32Array;
@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Rows asked for beyond k when equals of the k-th are wanted too; doubled until one is farther.
+/// The number of rows requested beyond k if ties with the k-th are wanted. It is doubled until a farther row is found.
 pub(super) const TIES_GUESS: usize = 16;
 
 /// Hits, with the snapshots that they refer to.
 #[derive(Debug, Default)]
 pub(super) struct Hits {
     parts: Vec<(Source, TableView)>,
-    /// Each with the number of its part.
+    /// The hits, each with its position in `parts`.
     hits: Vec<(usize, ShardHit)>,
 }
 
@@ -66,7 +66,7 @@ impl Hits {
         self.hits[at].1.hit.distance = Some(distance);
     }
 
-    /// What tells a row from all others of its table.
+    /// The shard and row id that identify a hit within its table.
     pub(super) fn identity(&self, at: usize) -> (ShardId, RowId) {
         let (part, ShardHit { shard, hit }) = self.hits[at];
         (self.parts[part].1.shards[shard].0, hit.row_id)

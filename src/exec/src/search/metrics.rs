@@ -10,21 +10,21 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Shared by a plan node and its runs.
+/// The metrics that a plan node shares with its runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SearchMetrics {
     set: ExecutionPlanMetricsSet,
     runs: Arc<Mutex<Runs>>,
 }
 
-/// What runs have done that no counter can tell.
+/// Details of the runs that do not fit in a counter.
 #[derive(Debug, Default)]
 struct Runs {
     /// How the latest run searched.
     strategies: Strategies,
     /// How the latest run applied its filter.
     filtering: Vec<String>,
-    /// By address: the segments that a query node has searched, and how many of them it had cached.
+    /// For each query node's address, the number of segments that it has searched, and how many of them it had cached.
     nodes: BTreeMap<String, (usize, usize)>,
 }
 

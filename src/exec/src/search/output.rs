@@ -14,11 +14,11 @@ use std::sync::Arc;
 /// Output expressions over just the columns they read.
 #[derive(Clone, Debug)]
 pub(super) struct Outputs {
-    /// Columns of the table, ascending.
+    /// The positions of the table columns to fetch, in ascending order.
     fetched: Vec<usize>,
-    /// Over `fetched`.
+    /// The output expressions, over `fetched`.
     outputs: Vec<Output>,
-    /// Over `fetched`: what the winners must satisfy to come out.
+    /// The bound that a hit must satisfy to be returned, over `fetched`.
     within: Option<Arc<dyn PhysicalExpr>>,
 }
 
@@ -60,7 +60,7 @@ impl Outputs {
         self.outputs.iter().map(|(_, name)| name.as_str())
     }
 
-    /// The output expressions over all columns of the table again.
+    /// Rewrites the output expressions back to the columns of the whole table.
     pub(super) fn over_table(&self, table: &Schema) -> Result<Vec<Output>> {
         let columns = columns_at(table, &self.fetched, |index| *index);
         self.outputs
@@ -89,7 +89,7 @@ impl Outputs {
     }
 }
 
-/// Column expressions for `columns` of the table, each at the place that `place` gives it.
+/// Column expressions for `columns` of the table, each with the position that `place` returns for it.
 fn columns_at(table: &Schema, columns: &[usize], place: impl Fn(&usize) -> usize) -> Vec<Output> {
     columns
         .iter()

@@ -15,7 +15,7 @@ use datafusion::physical_expr::expressions::lit;
 use quiver_index::Metric;
 use std::fmt;
 
-/// What a search orders rows by.
+/// The value by which a search orders rows.
 #[derive(Clone, Debug)]
 pub(super) enum Ranking {
     /// A distance between vectors.
@@ -29,8 +29,8 @@ pub(super) enum Ranking {
 }
 
 impl Ranking {
-    /// The ranking of the rows of `scan` that pass `filters`; `None` if a sort has to find them. `matches_only`: texts without a query
-    /// word are not wanted.
+    /// The ranking of the rows of `scan` that pass `filters`, or `None` if only a sort can find them. `matches_only` says that
+    /// texts without a query word are not wanted.
     pub(super) fn of(
         order: &NearestOrder,
         scan: &CollectionScanExec,

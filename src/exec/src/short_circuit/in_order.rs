@@ -18,18 +18,18 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// Two conditions, one after the other.
+/// An AND or OR whose two conditions are evaluated in order.
 #[derive(Debug)]
 pub(crate) struct InOrder {
     pub(crate) left: Arc<dyn PhysicalExpr>,
     pub(crate) right: Arc<dyn PhysicalExpr>,
-    /// OR; AND otherwise.
+    /// True for OR, and false for AND.
     pub(crate) either: bool,
-    /// Of a filter, for which NULL is as good as false.
+    /// Whether the expression is a filter's condition, for which NULL is equivalent to false.
     pub(crate) filters: bool,
 }
 
-/// The expression with all of its ANDs and ORs in order. `filters`: it is a filter's condition.
+/// Rewrites all ANDs and ORs of an expression to short-circuit. `filters` says that it is a filter's condition.
 pub(crate) fn in_order(expr: Arc<dyn PhysicalExpr>, filters: bool) -> Result<Arc<dyn PhysicalExpr>> {
     if let Some(binary) = expr.downcast_ref::<BinaryExpr>().filter(|binary| is_logical(binary)) {
         let either = *binary.op() == Operator::Or;

@@ -1,5 +1,5 @@
-//! Rewrites of calls. Selected functions may rewrite their own calls, and the others are not asked: DataFusion's `log` and `power`, for example, would cancel
-//! each other and lose errors and rounding.
+//! Rewrites of function calls. Only selected functions may simplify their own calls. DataFusion's `log` and `power`, for
+//! example, would cancel each other out and lose errors and rounding.
 
 use super::Simplifier;
 use crate::expressions::lists::OneOf;

@@ -11,7 +11,7 @@ use datafusion::logical_expr::{EmptyRelation, Expr, FetchType, Limit, LogicalPla
 use quiver_base::{Error, SqlState};
 use quiver_types::to_datafusion;
 
-/// Whether a plan has a LIMIT or OFFSET that `is_wanted`.
+/// Whether a plan has a LIMIT or OFFSET expression for which `is_wanted` returns true.
 pub(crate) fn has_count(plan: &LogicalPlan, is_wanted: impl Fn(&Expr) -> bool) -> Result<bool> {
     let visited = plan.apply_with_subqueries(|node| match node {
         LogicalPlan::Limit(limit) if limit.skip.iter().chain(&limit.fetch).any(|count| is_wanted(count)) => {

@@ -108,7 +108,7 @@ impl Simplifier {
         Ok(Transformed::new_transformed(expr, is_changed))
     }
 
-    /// Whether a function gives now what it would give when the expression is evaluated.
+    /// Whether a function returns the same result now as it would when the expression is evaluated.
     fn may_call(&self, function: &ScalarUDF) -> bool {
         match function.signature().volatility {
             Volatility::Immutable => true,

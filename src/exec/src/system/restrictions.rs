@@ -1,4 +1,4 @@
-//! Derives from the filters and joins of a logical plan which values the columns of its system relations can have in rows that matter.
+//! Derives restrictions on the columns of system relations from the filters and joins of a logical plan.
 
 use super::SystemRelation;
 use super::origins::{column_of, origin, uncast};

@@ -1,6 +1,6 @@
-//! Forgets the functional dependencies of a plan where rows are multiplied or padded. DataFusion derives them from GROUP BY and DISTINCT,
-//! and takes such a key to decide all columns of any later group that has it among its keys, even behind a join or an unnest. It would
-//! then leave the other keys out of a sort or a grouping, drop a DISTINCT, or drop a join.
+//! Drops the functional dependencies of a plan where rows are multiplied or padded. DataFusion derives them from GROUP BY and
+//! DISTINCT, and assumes that such a key determines all columns of any later group that includes it, even after a join or an
+//! unnest. It would then leave the other keys out of a sort or a grouping, drop a DISTINCT, or drop a join.
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchemaRef, FunctionalDependencies};
@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Distinct, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// A rule that reads dependencies. Whatever rebuilds a node derives them anew, so they are forgotten just before each use.
+/// Wraps a rule that reads dependencies. Rebuilding a node derives them again, so they are dropped just before each use.
 #[derive(Debug)]
 pub(crate) struct WithoutDependencies(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 

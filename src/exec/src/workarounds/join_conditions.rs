@@ -8,7 +8,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// Wraps the rule that makes keys of equalities, which would add them to those of IS NOT DISTINCT FROM.
+/// Wraps the rule that turns equalities into join keys, which would mix them with the keys of IS NOT DISTINCT FROM.
 #[derive(Debug)]
 pub(crate) struct CarefulJoinKeys(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -31,8 +31,8 @@ impl OptimizerRule for CarefulJoinKeys {
     }
 }
 
-/// Wraps the rule that orders inner joins. It takes all keys out and puts back only those that compare one relation with those before it.
-/// Conditions of a WHERE are no keys yet when it runs first, so that the relations of a list in FROM are ordered.
+/// Wraps the rule that orders inner joins. That rule removes all keys and restores only those that compare one relation with
+/// earlier ones. WHERE conditions are not keys yet when it first runs, so the relations of a FROM list are still ordered.
 #[derive(Debug)]
 pub(crate) struct CarefulJoinOrder(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 

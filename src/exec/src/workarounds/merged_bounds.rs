@@ -1,14 +1,14 @@
 //! Prepares a filter for DataFusion's pushdown, which merges the comparisons of one column with constants.
 //!
-//! That rule takes two equalities for a contradiction unless they are written alike, and chooses among bounds by operators that it reads
-//! as if the column stood on the left. So `5 = a AND a = 5`, `f = 0 AND f = -0.0`, or two texts of which one has a type label would
+//! That rule treats two equalities as a contradiction unless they are written alike. It also compares bounds as if the column
+//! were always on the left. So `5 = a AND a = 5`, `f = 0 AND f = -0.0`, or two texts of which one has a type label would
 //! return no rows.
 
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
 
-/// A conjunction in which the comparisons of any column that has several are all written in one way.
+/// Normalises the comparisons of each column that a conjunction compares more than once.
 pub(crate) fn with_comparable_bounds(predicate: Expr) -> Expr {
     let conditions = split_conjunction(&predicate);
     let mut columns: Vec<&Column> = conditions.iter().filter_map(|it| Some(bound(it)?.0)).collect();
@@ -41,7 +41,7 @@ fn bound(condition: &Expr) -> Option<(&Column, Operator, &ScalarValue)> {
     }
 }
 
-/// The one value that stands for all that are equal to it. Adding zero turns -0 into 0.
+/// The canonical representation of a value. Adding zero turns -0 into 0.
 fn canonical(value: &ScalarValue) -> ScalarValue {
     match value {
         ScalarValue::Float32(Some(value)) => (value + 0.0).into(),

@@ -1,6 +1,5 @@
-//! Columns that a select list or a filter makes constant below an outer join, grouping sets or a union. DataFusion takes them for
-//! constant above, too, and drops them from sorts, although the rows are padded with NULL or another branch has other values. The rule
-//! hides the literals from it.
+//! Hides the literals that make a column constant below an outer join, grouping sets or a union. DataFusion assumes that the
+//! column is also constant above, and drops it from sorts, although rows are padded with NULL or another branch has other values.
 
 use arrow::datatypes::{FieldRef, Schema};
 use arrow::record_batch::RecordBatch;
@@ -25,7 +24,7 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The rule. It runs before any that looks at orders.
+/// The rule that hides these literals. It runs before any rule that depends on orders.
 #[derive(Debug)]
 pub(crate) struct HidePaddedConstants;
 
@@ -71,7 +70,7 @@ fn hide(expr: &Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
     expr.clone().transform_up(hide_one).data()
 }
 
-/// The literal side of `column = literal`, hidden. Functions keep their literals, of which some make use.
+/// Hides the literal of `column = literal`. Functions keep their literals, because some of them depend on seeing those.
 fn hide_equal(part: &Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
     let is_equality = part.downcast_ref::<BinaryExpr>().is_some_and(|it| *it.op() == Operator::Eq);
     if !is_equality {
@@ -107,7 +106,7 @@ fn with_hidden_literals(plan: Plan) -> Result<Transformed<Plan>> {
     Ok(Transformed::yes(Arc::new(list)))
 }
 
-/// A literal that is not known to be one.
+/// A literal that DataFusion does not recognise as constant.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct HiddenLiteral(Literal);
 

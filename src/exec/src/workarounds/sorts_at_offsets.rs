@@ -1,6 +1,6 @@
-//! Keeps DataFusion's rule for sorts from looking through an OFFSET. It would remove the sort below one that has no LIMIT, move a sort
-//! from above to below it, or take its LIMIT along without the rows that are skipped. So the rule is run over the rows of each OFFSET
-//! by themselves, and sees them as a leaf afterwards.
+//! Keeps DataFusion's rule for sorts from looking through an OFFSET. It would remove the sort below an OFFSET without a LIMIT,
+//! move a sort from above to below it, or push down its LIMIT without the skipped rows. So the rule runs on the subtree of each
+//! OFFSET separately, and afterwards sees that subtree as a leaf.
 
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -20,12 +20,12 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Wraps the rule.
+/// Wraps DataFusion's rule for sorts.
 #[derive(Debug)]
 pub(crate) struct SortsStopAtOffsets(pub(crate) Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
 impl SortsStopAtOffsets {
-    /// The plan with a leaf in the place of each OFFSET, but for that of the statement itself, whose order is written down below it.
+    /// Replaces each OFFSET with a leaf, except the statement's own, whose required order is recorded below it.
     fn sealed(&self, plan: Plan, config: &ConfigOptions) -> Result<Transformed<Plan>> {
         let plan = plan.map_children(|child| self.sealed(child, config))?;
         let is_offset = plan.data.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() > 0);
@@ -61,7 +61,7 @@ impl PhysicalOptimizerRule for SortsStopAtOffsets {
     }
 }
 
-/// The rows of an OFFSET while the rule runs. Never executed.
+/// The leaf that hides the subtree of an OFFSET while the rule runs. It is never executed.
 #[derive(Debug)]
 struct SealedExec(Plan);
 

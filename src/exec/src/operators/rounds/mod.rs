@@ -146,7 +146,7 @@ impl TopKRoundsExec {
         TopKRoundsExec { page, search, ..self }
     }
 
-    /// The rows, if `run` finds those of each plan that is needed.
+    /// Runs the rounds inline. Returns `None` unless `run` finds the rows of each plan that is needed.
     pub(crate) fn rows_inline(
         &self,
         run: impl Fn(&Plan) -> Result<Option<Vec<RecordBatch>>>,

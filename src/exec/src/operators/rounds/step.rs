@@ -1,4 +1,4 @@
-//! Traces the keys of a sort down through the operators that handle each row of one input by itself.
+//! Traces the keys of a sort down through the operators that process each row of one input independently.
 
 use crate::expressions::columns::{outputs_of, shifted, substitute};
 use crate::expressions::effects::calls;

@@ -18,22 +18,22 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// What functions of a predicate look at beside their arguments.
+/// The state that a predicate's functions read besides their arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Dependence {
     Nothing,
-    /// Settings of the session, who asks, the day.
+    /// The session's settings, the current role and the date.
     Session,
-    /// The moment, too: `now` may stand in a text that is read as a time.
+    /// The current time as well, because a text that is parsed as a time may say `now`.
     Clock,
 }
 
 impl Dependence {
-    /// Of a predicate over columns of `schema`.
+    /// The dependence of a predicate over `schema`.
     pub(super) fn of(predicate: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Dependence> {
         let mut most = Dependence::Nothing;
         predicate.apply(|expr| {
-            // A parameter is in the name with its value.
+            // A parameter's value is already part of the key.
             if let Some(call) =
                 expr.downcast_ref::<ScalarFunctionExpr>().filter(|_| Param::of(expr).is_none())
             {
@@ -45,7 +45,7 @@ impl Dependence {
     }
 
     fn of_call(call: &ScalarFunctionExpr, schema: &Schema) -> Result<Dependence> {
-        // How bytes are written is a setting, and still their cast to text counts as immutable.
+        // The text form of bytes depends on a setting, although their cast to text counts as immutable.
         let is_cast = call.name() == "cast";
         if !is_cast && call.fun().signature().volatility == Volatility::Immutable {
             return Ok(Dependence::Nothing);
@@ -58,16 +58,16 @@ impl Dependence {
         Ok(if is_read { Dependence::Clock } else { Dependence::Session })
     }
 
-    /// What is seen, as text; `None` if nothing is.
+    /// A fingerprint of the state that the predicate reads, or `None` if it reads none.
     pub(super) fn text(self, statement: &dyn Statement) -> Option<String> {
         (self != Dependence::Nothing).then(|| statement.session_inputs(self == Dependence::Clock))
     }
 }
 
-/// Text that fails to become longer than a filter's name should be.
+/// A writer that fails when its text would exceed `BYTES_MAX`.
 struct Capped<'a>(&'a mut String);
 
-/// Longer filters are not worth to be remembered.
+/// Filters with longer keys are not worth caching.
 const BYTES_MAX: usize = 64 << 10;
 
 impl Write for Capped<'_> {
@@ -114,8 +114,9 @@ fn disambiguate(value: &ScalarValue, name: &mut String) -> Result<()> {
     Ok(written?)
 }
 
-/// The predicate's text after the ids of its columns: a renamed column must not share a name with its old name's successor.
-/// Literals are printed with their types by `Debug`, long lists by a digest. `seen`: see [`Dependence::text`].
+/// The cache key: the ids of the predicate's columns, followed by its text. The ids tell a renamed column from a new one
+/// with its old name. Literals appear with their types, by `Debug`, and long lists as a digest. For `seen`, see
+/// [`Dependence::text`].
 pub(super) fn name(
     predicate: &Arc<dyn PhysicalExpr>,
     columns: &[ColumnId],

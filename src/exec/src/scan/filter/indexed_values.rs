@@ -15,17 +15,17 @@ use quiver_storage::{ComputedValues, batch_of, encode_key};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// What computes keys.
+/// Computes the keys of an index from a table's columns.
 #[derive(Debug)]
 pub(crate) struct IndexedValues {
     pub(crate) columns: Vec<ColumnId>,
-    /// Of those columns.
+    /// The schema of `columns`.
     pub(crate) schema: SchemaRef,
-    /// Over `schema`: one value, or several that make one key.
+    /// The expressions over `schema`: either one value, or several that form one key.
     pub(crate) values: Vec<Arc<dyn PhysicalExpr>>,
-    /// Which rows have a key, over `schema`.
+    /// The condition over `schema` that selects the rows with a key.
     pub(crate) rows: Option<Arc<dyn PhysicalExpr>>,
-    /// What a value is carried by; `None`: bytes of all values, in which NULLs are equal.
+    /// The Arrow type of the key. With `None`, all values are encoded as one byte string in which NULLs are equal.
     pub(crate) data_type: Option<DataType>,
 }
 
@@ -38,7 +38,8 @@ impl ComputedValues for IndexedValues {
         let batch = batch_of(self.schema.clone(), batch.columns().to_vec(), batch.num_rows())?;
         match self.all(&batch) {
             Ok(values) => Ok(values),
-            // A dead row may be one that the expression fails on, and so may one that is not in the index. Who writes a row has looked.
+            // The expression may fail on a dead row, or on a row that is not in the index. Live rows were checked
+            // when they were written.
             Err(_) => {
                 let one = |row| self.all(&batch.slice(row, 1));
                 let null = new_null_array(&self.carried(), 1);
@@ -51,13 +52,13 @@ impl ComputedValues for IndexedValues {
 }
 
 impl IndexedValues {
-    /// The one value that it computes, over rows that have a column at the place that `place` says. `None` if they lack one.
+    /// The only value expression, with each column at the position that `place` returns. `None` if a column is missing.
     pub(super) fn over(&self, place: impl Fn(ColumnId) -> Option<usize>) -> Option<Arc<dyn PhysicalExpr>> {
         let [expr] = self.values.as_slice() else { return None };
         self.moved(expr, place)
     }
 
-    /// One of its expressions over rows that have a column at the place that `place` says. `None` if they lack one.
+    /// Rewrites one of the expressions with each column at the position that `place` returns. `None` if a column is missing.
     pub(super) fn moved(
         &self,
         expr: &Arc<dyn PhysicalExpr>,
@@ -103,7 +104,7 @@ impl IndexedValues {
     }
 }
 
-/// Keys of several columns as one of bytes, in which NULLs are equal: 0 for NULL, 1 before any other value.
+/// Encodes multi-column keys as byte strings in which NULLs are equal. A NULL is the byte 0, and any other value follows a 1.
 pub fn one_key(values: &[ArrayRef]) -> Result<ArrayRef> {
     let mut keys = BinaryBuilder::new();
     for row in 0..values.first().map_or(0, |array| array.len()) {

@@ -13,7 +13,7 @@ const PLANNED_MAX: usize = 8;
 /// The most partitions of one level that the check of a cached plan looks at.
 const RECHECKED_MAX: usize = 3;
 
-/// Up to `most` items at even distances.
+/// Up to `most` evenly spaced items.
 fn spaced<T>(items: &[T], most: usize) -> impl Iterator<Item = &T> {
     let count = items.len().min(most);
     (0..count).map(move |at| &items[(2 * at + 1) * items.len() / (2 * count)])
@@ -37,7 +37,7 @@ pub(crate) fn rough_rows(statement: &dyn Statement, table: &Table) -> Result<u64
 /// Some of the leaf partitions that a scan is expected to read.
 #[derive(Debug)]
 pub(crate) struct SampledPartitions {
-    /// Each with the scan's predicate as it applies there, which is none if the bounds imply it.
+    /// The partitions, each with the scan's predicate bound to it, or `None` if its bounds imply the predicate.
     pub(crate) tables: Vec<(Arc<Table>, Option<Arc<Predicate>>)>,
     selected: usize,
     /// Whether the predicate's values are known.
@@ -64,7 +64,7 @@ impl SampledPartitions {
         Ok(SampledPartitions { tables, selected: selected.len(), is_resolved })
     }
 
-    /// A count over the sample as one over all selected partitions.
+    /// Scales a count over the sample up to all selected partitions.
     pub(crate) fn scaled(&self, count: u64) -> u64 {
         count * self.selected as u64 / self.tables.len().max(1) as u64
     }

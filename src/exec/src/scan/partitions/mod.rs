@@ -1,5 +1,5 @@
-//! Scans of partitioned tables. A plan has one operator for the whole table, and knows nothing of its partitions. Each execution selects the
-//! leaf partitions that its filter and parameters allow, and runs a copy of the operator that is bound to each of them.
+//! Scans of partitioned tables. A plan has one operator for the whole table, independent of its partitions. Each execution
+//! selects the leaf partitions that its filter and parameters allow, and runs a copy of the operator that is bound to each.
 //!
 //! Expressions refer to columns by their position in the parent's schema, so binding changes only the ids of columns and indexes.
 
@@ -40,7 +40,7 @@ impl Binding {
         })
     }
 
-    /// This binding to `root` as one to a partition. Most partitions number their columns as `root` does, and then share its predicate.
+    /// Rebinds from `root` to a partition. Most partitions number their columns as `root` does, and then share its predicate.
     pub(crate) fn to(&self, root: &Table, partition: &Table) -> Result<Binding> {
         let of_column = |column: &ScanColumn| match column {
             ScanColumn::Stored(id) => column_in(partition, root, *id).map(ScanColumn::Stored),
@@ -76,7 +76,8 @@ pub(crate) fn index_in(
     own.ok_or_else(|| changed(root))
 }
 
-/// A statement that waits for a lock goes on with a newer catalog than it was planned with.
+/// The error for a table that has changed. A statement that waits for a lock continues with a newer catalog than it was
+/// planned with.
 fn changed(root: &Table) -> Error {
     let message = format!("table \"{}\" was changed by a concurrent transaction", root.name);
     Error::new(SqlState::SERIALIZATION_FAILURE, message)

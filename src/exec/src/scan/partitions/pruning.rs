@@ -1,4 +1,4 @@
-//! Selects the leaf partitions in which a filter can find rows, by the same constraints through which indexes understand it.
+//! Selects the leaf partitions in which a filter can find rows. It uses the same constraints as indexes do.
 
 use super::column_in;
 use crate::context::Statement;
@@ -83,8 +83,8 @@ fn key_values(allowed: &Allowed) -> Option<KeyValues<'_>> {
 }
 
 impl Pruner<'_> {
-    /// `unproven`: if the filter says no more than its constraints, those that the bounds above `level` do not imply.
-    /// `above`: the leaves that precede all rows of `level`.
+    /// `unproven` has the constraints that the bounds above `level` do not imply, if the constraints cover the whole filter.
+    /// `above` has the leaves that precede all rows of `level`.
     fn visit(
         &mut self,
         level: &Table,
@@ -170,7 +170,7 @@ impl Pruner<'_> {
         numbers
     }
 
-    /// What the filter says of a key that is an expression.
+    /// The filter's constraints on a partition key that is an expression.
     fn on_expression(
         &self,
         level: &Table,

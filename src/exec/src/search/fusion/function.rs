@@ -24,7 +24,7 @@ const DEFAULT_K: f64 = 60.0;
 /// The least default depth. A graph search finds this many rows with the default `hnsw.ef_search`.
 const DEFAULT_DEPTH_MIN: usize = 40;
 
-/// The named arguments of `rrf`. A missing one has its default, and so has a NULL.
+/// The named arguments of `rrf`. A missing or NULL argument takes its default.
 #[derive(Debug, Default)]
 pub struct FusionOptions {
     /// A `float8`.
@@ -63,7 +63,7 @@ pub fn with_fusion_limit(mut expr: Expr, limit: &Expr, offset: Option<&Expr>) ->
     expr
 }
 
-/// A call of `rrf` that knows which of its keys are BM25 scores, also those that a subquery or an aggregate computes.
+/// Records in a call of `rrf` which keys are BM25 scores, including those that a subquery or an aggregate computes.
 pub(in crate::search) fn with_score_keys(mut expr: Expr, is_score: impl Fn(&Expr) -> bool) -> Expr {
     if let Expr::WindowFunction(call) = &mut expr {
         call.fun = function(call.params.args[PARAMETERS..].iter().map(is_score).collect()).into();
@@ -154,7 +154,7 @@ impl Score {
     }
 }
 
-/// The function of one call.
+/// The window function of one `rrf` call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Rrf {
     /// For each key, whether it is a `<@>`, by which only the texts with a query word are ranked.
@@ -189,7 +189,7 @@ pub(super) fn ranked_rows(keys: &ArrayRef, is_score: bool, depth: usize) -> DfRe
         true => {
             let numbers = cast(keys, &DataType::Float64)?;
             let has_rank = |key: f64| !(key.is_nan() || is_score && key == 0.0);
-            // Adding zero makes the two zeros one value.
+            // Adding zero turns -0 into 0.
             let plain = |key: f64| has_rank(key).then_some(key + 0.0);
             Arc::new(numbers.as_primitive::<Float64Type>().unary_opt::<_, Float64Type>(plain))
         }
@@ -214,7 +214,7 @@ pub(super) fn ranks(count: usize, ties: impl Fn(usize) -> bool) -> impl Iterator
     })
 }
 
-/// Rows as bytes that compare as the rows do.
+/// Encodes rows as bytes that compare in the same order.
 pub(super) fn comparable(columns: &[ArrayRef]) -> DfResult<Rows> {
     let fields = columns.iter().map(|column| SortField::new(column.data_type().clone()));
     Ok(RowConverter::new(fields.collect())?.convert_columns(columns)?)

@@ -149,7 +149,7 @@ impl<'a> Call<'a> {
     /// A plan with the wanted rows of the top. It has rows without a rank only if `wants_all`, which reads no column, is true.
     fn searched(&self, wanted: Wanted, wants_all: Expression) -> Result<Option<Plan>> {
         let parameters = self.known_parameters();
-        // Every row has a rank then.
+        // With an unlimited depth every row has a rank, so searches would save nothing.
         if parameters.as_ref().is_some_and(|it| it.depth == usize::MAX) || !is_repeatable(self.window) {
             return Ok(None);
         }

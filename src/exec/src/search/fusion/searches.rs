@@ -45,7 +45,7 @@ impl Fusion {
             Some(ranking) => interruptible(flag.clone(), || ranked(ranking, run, &parameters)),
             None => Ok(Hits::default()),
         };
-        // The threads of the search pool must not wait for other machines.
+        // The threads of the search pool must not wait for the network.
         let lists = match run.groups.iter().all(|group| group.is_local(run.statement)) {
             true => side_by_side(self.rankings.len(), search)?,
             false => (0..self.rankings.len()).map(search).collect::<Result<_>>()?,

@@ -1,5 +1,5 @@
-//! Gives each `<@>` of a statement the index over its left operand. The operand is traced through subqueries, views and joins to the
-//! table that it comes from.
+//! Binds each `<@>` of a statement to the index over its left operand. The operand is traced through subqueries, views and
+//! joins to the table that it comes from.
 
 use super::IndexedText;
 use crate::bm25::{Corpus, Score, Scorers, is_bm25_score};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// Plans an expression over the columns of a table, as the expressions of indexes were planned.
 type Compile<'a> = &'a dyn Fn(Expr, &DFSchema) -> Option<Expression>;
 
-/// The analysed plan with bound scores, and what they share. `None` if it has no score.
+/// The analysed plan with its scores bound, and the state that they share. `None` if it has no score.
 pub(crate) fn with_bound_scores(
     plan: &LogicalPlan,
     state: &SessionState,
@@ -39,7 +39,7 @@ pub(crate) fn with_bound_scores(
     }
     let scorers = Arc::new(Scorers::default());
     let bound = plan.clone().transform_up_with_subqueries(|node| {
-        // The condition of a policy stands in the scan whose columns it reads.
+        // The condition of a policy is in the scan itself, and reads the scan's own columns.
         let inputs: Vec<LogicalPlan> = match &node {
             LogicalPlan::TableScan(_) => vec![node.clone()],
             _ => node.inputs().into_iter().cloned().collect(),
@@ -103,7 +103,7 @@ impl Origin {
         Some(source_as_provider(&self.scan.source).ok()?.downcast_ref::<CollectionTable>()?.table.id)
     }
 
-    /// The oldest bm25 index that has the value for all rows, and all that have it for any.
+    /// The oldest non-partial bm25 index on the value, and all bm25 indexes on it, including partial ones.
     fn corpus(self, state: &SessionState, compile: Compile<'_>) -> Option<(Option<Corpus>, Vec<IndexId>)> {
         let provider = source_as_provider(&self.scan.source).ok()?;
         let provider: &CollectionTable = provider.downcast_ref()?;
@@ -143,7 +143,7 @@ fn of_named(column: &Column, inputs: &[&LogicalPlan], statement: &LogicalPlan) -
     of_output(input, at, statement)
 }
 
-/// Each relation of a statement has a name of its own, by which an outer column is found.
+/// The origin of an outer column. It is found by its relation's name, which is unique within a statement.
 fn of_outer(column: &Column, statement: &LogicalPlan) -> Option<Origin> {
     let mut origin = None;
     let visited = statement.apply_with_subqueries(|node| {

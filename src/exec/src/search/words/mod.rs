@@ -37,7 +37,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-/// A bm25 index, with what it holds as expressions over the table's columns.
+/// A bm25 index, with its document and conditions as expressions over the table's columns.
 #[derive(Clone, Debug)]
 struct IndexedText {
     id: IndexId,
@@ -81,9 +81,9 @@ impl IndexedText {
 #[derive(Clone, Debug)]
 pub(super) struct WordRanking {
     pub(super) score: Score,
-    /// Over the table's columns.
+    /// The scored text, over the table's columns.
     pub(super) document: Expression,
-    /// Reads no column.
+    /// The query, which reads no column.
     pub(super) query: Expression,
     /// Whether the rows without a query word are wanted. It is an expression without columns, because a bound may be a parameter.
     pub(super) wants_all: Expression,
@@ -104,7 +104,7 @@ impl WordRanking {
         (!indexes.is_empty()).then_some(WordRanking { score, document, query, wants_all, indexes })
     }
 
-    /// The index that this execution's query means, and its words. `None` if the query is NULL.
+    /// The index and the words of this execution's query. `None` if the query is NULL.
     pub(super) fn resolved(&self) -> Result<Option<(Corpus, String)>> {
         let query = without_rows(&self.query).map_err(from_datafusion)?;
         let Some(query) = query.try_as_str().flatten() else { return Ok(None) };
@@ -138,7 +138,7 @@ impl WordRanking {
         }
     }
 
-    /// The best rows without an index: the query names one that does not hold these texts, or the session uses none.
+    /// Finds the best rows by a scan, because the query's index does not hold these texts or the session disables indexes.
     fn scanned(
         &self,
         run: &Execution<'_>,
@@ -182,7 +182,7 @@ impl WordRanking {
     }
 }
 
-/// The index of a group's first partition that belongs to `index`, and the group's view with that of each partition.
+/// The child of `index` in a group's first partition, and the group's view with the child index of each partition.
 fn with_indexes<'a>(
     run: &Execution<'_>,
     group: &'a ShardGroup<'_>,
@@ -203,7 +203,7 @@ fn with_indexes<'a>(
     Ok((own(first)?, view))
 }
 
-/// The best rows of one group. `is_whole`: the index has all rows, so it can be searched without the filter.
+/// The best rows of one group. `is_whole` says that the index has all rows, so that it can be searched without the filter.
 fn best_of(
     run: &Execution<'_>,
     (group, view): (&ShardGroup<'_>, &TableView),
