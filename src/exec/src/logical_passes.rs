@@ -24,7 +24,8 @@ use indexed_conditions::release_indexed_conditions;
 use large_in::large_in_as_joins;
 use std::sync::Arc;
 
-/// The rules for a query of one table. A limit reaches the scan only after the filter has; the second time it merges with a sort.
+/// The rules for a query of one table. A limit reaches the scan only after the filter has, and its rule runs a second time
+/// to merge it with a sort.
 pub(crate) const ONE_TABLE_RULES: [&str; 11] = [
     "simplify_expressions",
     "eliminate_duplicated_expr",
@@ -88,7 +89,7 @@ pub(crate) fn optimized_for_rows(state: &SessionState, query: &LogicalPlan) -> R
     shared_parts::with_shared_parts(optimized(state, query)?)
 }
 
-/// Optimises a query, and those that run for its rows.
+/// Optimises a query and the inner queries that run for each of its rows.
 pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
     let changed = optimize(state, plan)?.transform_up_with_subqueries(|node| match applied(&node) {
         Some(apply) => {

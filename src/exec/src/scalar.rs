@@ -83,7 +83,7 @@ impl Scalar {
         }
     }
 
-    /// The value as another kind. `None` if it is out of range, or needs a real cast.
+    /// Converts the value to another kind. Returns `None` if it is out of range, or needs the general cast.
     #[inline]
     pub fn cast(self, to: Kind) -> Option<Scalar> {
         match (self, to) {

@@ -25,7 +25,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Stands for a statement's context.
+/// A stand-in for a statement's context.
 #[derive(Debug, Default)]
 pub(crate) struct TestStatement {
     snapshots: Mutex<HashMap<ShardId, Arc<Snapshot>>>,
@@ -94,8 +94,8 @@ impl Fixture {
         Fixture { context, statement, env, shards: vec![], next_shard: 1, _dir: dir }
     }
 
-    /// Makes a table and registers it. Rows go to its shards in turn. A column named `id` is its primary key; a vector column gets an L2
-    /// index.
+    /// Creates and registers a table, and distributes its rows round-robin over its shards. A column named `id` is its primary
+    /// key, and a vector column gets an L2 index.
     pub(crate) fn table(
         &mut self,
         name: &str,
@@ -205,13 +205,13 @@ impl Fixture {
         rows
     }
 
-    /// The physical plan, one operator a line.
+    /// The physical plan, with one operator on each line.
     pub(crate) async fn explain(&self, sql: &str) -> String {
         let plan = self.context.sql(sql).await.unwrap().create_physical_plan().await.unwrap();
         datafusion::physical_plan::displayable(plan.as_ref()).indent(false).to_string()
     }
 
-    /// The plan after a run, with what it did.
+    /// The output of EXPLAIN ANALYZE.
     pub(crate) async fn explain_analyze(&self, sql: &str) -> String {
         let batches =
             self.context.sql(&format!("EXPLAIN ANALYZE {sql}")).await.unwrap().collect().await.unwrap();
@@ -287,7 +287,7 @@ fn layout_of(table: &Table) -> TableLayout {
     layout
 }
 
-/// Random small vectors, some of them NULL, and what else a table of documents has.
+/// The contents of a table of documents: small random vectors, some of them NULL, and a language for each.
 pub(crate) struct Docs {
     pub(crate) vectors: Vec<Option<Vec<f32>>>,
     pub(crate) langs: Vec<&'static str>,
@@ -308,7 +308,7 @@ impl Docs {
         Docs { vectors, langs }
     }
 
-    /// Columns id, lang, size, embedding.
+    /// Creates a table with the columns `id`, `lang`, `size` and `embedding`.
     pub(crate) fn load(&self, fixture: &mut Fixture, name: &str, shards: usize) {
         let columns = [
             ("id", SqlType::Int8),

@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
 };
 use std::sync::Arc;
 
-/// A window over all rows: the number of each among those with the same `outer_row`, in an order or else as they come.
+/// A window over all rows that numbers the rows with the same `outer_row`, by `order` or else in input order.
 pub(super) fn row_number_within(outer_row: Expr, order: Vec<SortExpr>) -> Expr {
     let options = |key: &SortExpr| SortOptions { descending: !key.asc, nulls_first: key.nulls_first };
     let function = RowNumberWithin {

@@ -41,7 +41,7 @@ const DEPTH_MAX: usize = 100;
 #[derive(Debug, Serialize, Deserialize)]
 enum Extension {
     Literal(Blob),
-    /// `has_field`: the field says more than its type.
+    /// `has_field` says that the field has more information than its type.
     Cast {
         field: Blob,
         has_field: bool,
@@ -109,7 +109,7 @@ impl Codec {
         Ok(PhysicalExprNode { expr_id: None, expr_type: Some(ExprType::Extension(node)) })
     }
 
-    /// What another node evaluates in the place of something that only this one has.
+    /// The replacement that another node evaluates for an expression that exists only on this node.
     fn stand_in(&self, expr: &Expression) -> Result<Option<Expression>> {
         Ok(if let Some(param) = Param::of(expr) {
             Some(param.literal()?)
@@ -118,7 +118,7 @@ impl Codec {
             let value = if self.is_running { without_rows(expr)? } else { field.data_type().try_into()? };
             Some(typed_literal(value, &field))
         } else if expr.is::<DynamicFilterPhysicalExpr>() {
-            // It only spares work.
+            // A dynamic filter is only an optimisation.
             Some(lit(true))
         } else {
             expr.downcast_ref::<Asking>().map(|asking| asking.0.clone())
@@ -224,7 +224,7 @@ impl Codec {
             Callee::Function(function) => make(function),
             Callee::OneOf(each, is_negated) => Ok(one_of(make(each)?, *is_negated)),
             Callee::Fence => Ok(fence_function()),
-            // The call's field says the type.
+            // The call's field carries the type.
             Callee::Identity => Ok(label(&SqlType::Unknown)),
         }
     }

@@ -78,7 +78,7 @@ struct Divider<'a> {
 }
 
 impl Divider<'_> {
-    /// `is_build_side`: a join keeps all of the plan's rows in memory, so that they may as well be gathered before the first is used.
+    /// `is_build_side` says that a join keeps all of the plan's rows in memory, so they may be gathered before the first is used.
     fn visit(&self, plan: Plan, is_build_side: bool) -> Result<Plan> {
         if let Some(region) = self.region(&plan, is_build_side)?
             && self.is_portable(&region.step, &region.finish, &plan)

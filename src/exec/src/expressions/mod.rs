@@ -1,5 +1,5 @@
-//! Expressions that the engine adds to DataFusion, and functions that inspect or rewrite expressions. This directory knows
-//! nothing of storage.
+//! Expressions that the engine adds to DataFusion, and functions that inspect or rewrite expressions. This directory is
+//! independent of storage.
 
 pub(crate) mod columns;
 pub(crate) mod distances;

@@ -14,7 +14,7 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use quiver_catalog::IndexMethod;
 use std::sync::Arc;
 
-/// The rule.
+/// The rule that answers `min` and `max` from the first row in an order.
 #[derive(Debug)]
 pub(crate) struct ExtremesByOrder;
 
@@ -56,10 +56,11 @@ impl OptimizerRule for ExtremesByOrder {
     }
 }
 
-/// Aggregates that are looked up without the others.
+/// The most aggregates of one query that are looked up separately.
 const ALONE_MAX: usize = 4;
 
-/// `SELECT min(at), max(at)`: each by itself, beside each other. `None` if it is not only such that an index knows.
+/// Splits `SELECT min(at), max(at)` into separate aggregates and joins their results. Returns `None` unless an index can
+/// answer each of them.
 fn each_alone(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
     let calls = &aggregate.aggr_expr;
     if !aggregate.group_expr.is_empty() || !(2..=ALONE_MAX).contains(&calls.len()) {
@@ -141,7 +142,7 @@ fn has_key(plan: &LogicalPlan, column: &Column) -> bool {
     }
 }
 
-/// Whether these are rows of one table, which a search can find.
+/// Whether a plan returns rows of one table, which a search can find.
 pub(crate) fn is_table(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::TableScan(scan) => scan.fetch.is_none(),

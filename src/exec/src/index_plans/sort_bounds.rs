@@ -33,7 +33,7 @@ impl PhysicalOptimizerRule for SortBounds {
     }
 }
 
-/// The plan with scans that know of the sorts above them. A plan that is to run again has new ones.
+/// Connects each top-k sort to the scan below it. A cached plan must be connected again for each run.
 pub(crate) fn with_sort_bounds(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let changed = plan.transform_up(|node| {
         let Some(sort) = node.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_some()) else {

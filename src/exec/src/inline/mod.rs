@@ -299,10 +299,10 @@ fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<Rec
 pub(crate) const SOURCE_ROWS_MAX: usize = 1_000;
 /// Larger results are left to operators that account for their memory.
 const JOINED_BYTES_MAX: usize = 16 << 20;
-/// How often an operator over rows in memory is asked to go on: it only pauses to let others have a turn.
+/// The most times that an operator over in-memory rows is polled. It pauses only to yield to other tasks.
 const POLLS_MAX: usize = 64;
 
-/// What an operator over rows in memory gives.
+/// Collects the output of an operator over in-memory rows, by polling it on this thread.
 fn polled(plan: &dyn ExecutionPlan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     let mut stream = plan.execute(0, (run.task)())?;
     let mut found = Vec::new();
@@ -333,7 +333,7 @@ pub(crate) fn named(rows: RecordBatch, schema: SchemaRef) -> Result<RecordBatch>
     )?)
 }
 
-/// OFFSET and LIMIT.
+/// Applies OFFSET and LIMIT.
 fn limited(mut rows: Vec<RecordBatch>, mut skip: usize, fetch: Option<usize>) -> Vec<RecordBatch> {
     let mut left = fetch.unwrap_or(usize::MAX);
     for batch in &mut rows {
@@ -347,7 +347,7 @@ fn limited(mut rows: Vec<RecordBatch>, mut skip: usize, fetch: Option<usize>) ->
     rows
 }
 
-/// What a scalar subquery gives; NULL if it finds no row.
+/// The value of a scalar subquery, which is NULL if it finds no row.
 fn value(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Option<ScalarValue>> {
     let batches = match rows(plan, run).map_err(from_datafusion) {
         Ok(Some(batches)) => batches,

@@ -309,23 +309,23 @@ pub async fn plan_for_each_row(
 /// The outer rows of a batch that the inner query runs for.
 struct Bindings {
     rows: Vec<u32>,
-    /// An array for each placeholder.
+    /// One array of values for each placeholder.
     values: Vec<ArrayRef>,
 }
 
-/// Outer rows with what belongs beside them.
+/// Outer rows, with the columns to append to them.
 pub(crate) struct Pairs {
     outer: RecordBatch,
-    /// The outer row of each pair; `None`: each has one.
+    /// The outer row of each pair, or `None` if each outer row has exactly one pair.
     pub(crate) outer_rows: Option<UInt32Array>,
     columns: Vec<ArrayRef>,
 }
 
-/// About how much a batch of pairs has of outer rows, which stand beside each of their inner ones.
+/// The approximate bytes of outer rows in a batch of pairs. An outer row is repeated for each of its inner rows.
 const PAIRED_BYTES: usize = 4 << 20;
 
 impl Pairs {
-    /// In batches, each made when it is asked for.
+    /// The pairs as batches, which are built on demand.
     pub(crate) fn batches(self, schema: SchemaRef) -> impl Iterator<Item = Result<RecordBatch>> {
         let rows = self.outer_rows.as_ref().map_or(self.outer.num_rows(), |rows| rows.len());
         let row_bytes = batch_bytes(&self.outer) / self.outer.num_rows().max(1) + 1;
@@ -402,7 +402,7 @@ impl ExecutionPlan for LateralApplyExec {
         InputDistributionRequirements::new(vec![Distribution::UnspecifiedDistribution])
     }
 
-    /// It does keep the order, but does not tell what it is, so nobody may count on it.
+    /// The operator preserves the order but does not declare it, so the optimizer must not rely on it.
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![false]
     }

@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 
-/// The rows that a plan has returned, with all that the plan promises of them. The operator above may rely on an order only because
-/// two columns are equal or one is constant.
+/// An operator that returns the rows of a plan, and declares the same properties. The operator above may rely on an order that
+/// holds only because two columns are equal or one is constant.
 pub(crate) fn in_memory(rows: Vec<RecordBatch>, of: &Plan) -> Plan {
     of_stream(stream::iter(rows.into_iter().map(Ok)).boxed(), of)
 }
@@ -52,7 +52,7 @@ pub(crate) fn of_stream(rows: BoxStream<'static, Result<RecordBatch>>, of: &Plan
     Arc::new(FoundRowsExec { rows: Mutex::new(Some(rows)), properties })
 }
 
-/// It can be executed once.
+/// The operator for rows that have been found. It can be executed only once.
 struct FoundRowsExec {
     rows: Mutex<Option<BoxStream<'static, Result<RecordBatch>>>>,
     properties: Arc<PlanProperties>,

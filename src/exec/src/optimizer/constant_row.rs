@@ -10,7 +10,7 @@ use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// The rule.
+/// The rule that turns a join with a row of constants into a projection.
 #[derive(Debug)]
 pub(crate) struct ConstantsBesideRows;
 
@@ -65,7 +65,7 @@ fn beside(join: &Join) -> Result<Option<LogicalPlan>> {
     }))
 }
 
-/// The values of a plan that puts out one row of them.
+/// The values of a plan that returns exactly one row of constants.
 fn constants(plan: &LogicalPlan) -> Result<Option<Vec<Expr>>> {
     match plan {
         LogicalPlan::EmptyRelation(empty) => {

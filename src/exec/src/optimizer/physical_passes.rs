@@ -27,7 +27,7 @@ const CHECK_REQUIREMENTS: &str = "SanityCheckPlan";
 pub(crate) const SKIPPED_WHERE_IDLE: [&str; 4] =
     [PUSH_DOWN_FILTERS, PUSH_DOWN_DYNAMIC_FILTERS, ENSURE_REQUIREMENTS, CHECK_REQUIREMENTS];
 
-/// All rules as one. DataFusion would walk the plan once more after each.
+/// Runs all physical rules as one rule, because DataFusion would walk the plan once more after each rule.
 #[derive(Debug)]
 pub(crate) struct PhysicalRules(pub(crate) Vec<Physical>);
 
@@ -81,8 +81,8 @@ fn is_sane(plan: &Plan, config: &ConfigOptions) -> bool {
     SanityCheckPlan::new().optimize(plan.clone(), config).is_ok()
 }
 
-/// A requirement may have been met because two columns are equal, which the plan forgets above a union or when a projection is moved.
-/// This sorts or repartitions the rows there after all.
+/// Adds the sorts and repartitions that have become necessary again. A requirement may have been met because two columns are
+/// equal, which the plan forgets above a union or when a projection is moved.
 fn ensured_again(plan: Plan, config: &ConfigOptions) -> Result<Plan> {
     let rules: [Physical; 3] = [
         Arc::new(OutputRequirements::new_add_mode()),

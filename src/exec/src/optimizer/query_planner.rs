@@ -31,7 +31,7 @@ use datafusion::prelude::SessionConfig;
 use quiver_base::Error;
 use std::sync::Arc;
 
-/// DataFusion's planner, with ours for our nodes.
+/// DataFusion's physical planner, extended for Quiver's own nodes.
 #[derive(Debug)]
 pub(crate) struct EngineQueryPlanner(pub(crate) RuleSet);
 
@@ -119,7 +119,8 @@ impl ExtensionPlanner for OwnNodes {
     }
 }
 
-/// The operator keeps the state as long as the plan lives; the statement's snapshots must not live as long.
+/// A copy of the state without the statement. An operator keeps it as long as the plan lives, but the statement's snapshots
+/// must be released sooner.
 fn without_context(state: &SessionState) -> SessionState {
     let mut state = state.clone();
     let options = state.config().options().clone();

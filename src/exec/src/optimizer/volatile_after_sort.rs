@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Sort};
 use datafusion::optimizer::AnalyzerRule;
 use std::sync::Arc;
 
-/// The rule.
+/// The rule that moves sorts below volatile expressions.
 #[derive(Debug)]
 pub(crate) struct SortsBeforeVolatile;
 
@@ -30,7 +30,7 @@ impl AnalyzerRule for SortsBeforeVolatile {
     }
 }
 
-/// The sort under the projection below it, if that has anything volatile and none of it is sorted by.
+/// Moves a sort below its input projection, if the projection has volatile expressions and none of them is a sort key.
 fn sorted_below(sort: &Sort) -> Result<Option<LogicalPlan>> {
     let LogicalPlan::Projection(projection) = sort.input.as_ref() else { return Ok(None) };
     if !projection.expr.iter().any(Expr::is_volatile) {

@@ -68,8 +68,8 @@ use std::sync::{Arc, OnceLock};
 const INLINE_SHARE: usize = 8;
 
 impl Engine {
-    /// Plans a query whose types are settled and whose placeholders say theirs. With the plan come the slots to fill, in order. `expected`: the value of
-    /// a slot in the next run. `None`: plans of its kind are made for each run.
+    /// Creates the generic plan of a query whose types are resolved and whose placeholders are typed. Also returns the slots to
+    /// fill, in order. `expected` gives a slot's value in the next run. Returns `None` if the query needs a custom plan.
     pub async fn plan_generic(
         &self,
         state: &SessionState,
@@ -140,7 +140,7 @@ impl Engine {
         Ok(Some((generic, wanted)))
     }
 
-    /// Runs a plan for a statement; one value a slot. A `page` takes the place of [the plan's own](GenericPlan::page).
+    /// Runs a plan for a statement, with one value for each slot. A `page` replaces [the plan's own](GenericPlan::page).
     pub fn run_generic(
         &self,
         generic: &GenericPlan,
@@ -249,7 +249,7 @@ enum Reuse {
     ForEachRow,
 }
 
-/// Whether a plan can run twice once its state is reset, and what it scans.
+/// Whether a plan can run again once its state is reset. Also collects the tables that it scans.
 fn can_run_again(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse, scanned: &mut Vec<(Arc<Table>, bool)>) -> bool {
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
         if scan.lookup.is_none() {

@@ -1,4 +1,4 @@
-//! The one kind of cached physical plan. Statements and correlated subqueries both fill its slots and run it again.
+//! The cached physical plan. Statements and correlated subqueries both fill its slots and run it again.
 
 use super::slots::{Slot, with_slots};
 use crate::expressions::lists::OneOf;

@@ -71,7 +71,7 @@ impl Native {
                 [value] if call.func.inner().is::<PgCast>() || is_typed_as(&call.func) => {
                     Node::Cast(Box::new(of(value)?))
                 }
-                // The analyser wraps the operands of a comparison in this, so that -0 equals 0. Here it does anyway.
+                // The analyser wraps the operands of a comparison in this call, so that -0 equals 0. That already holds here.
                 [value] if call.func.name() == "one_zero" => return of(value),
                 [_, _] if call.func.name() == "json_get_text" => member(expr, variable)?,
                 [left, right] if let Some(operator) = operator_of(&call.func) => {

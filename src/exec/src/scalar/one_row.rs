@@ -17,7 +17,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use quiver_functions::{is_typed_as, operator_of};
 use std::sync::Arc;
 
-/// What a projection makes of some rows.
+/// Applies a projection to a batch.
 pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Result<RecordBatch> {
     // An expression over parameters alone would be computed even for no rows, and might fail.
     if rows.num_rows() == 0 {
@@ -29,7 +29,7 @@ pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Resu
     Ok(RecordBatch::try_new_with_options(projection.schema(), values, &options)?)
 }
 
-/// The values of any expression for any rows.
+/// Evaluates any expression over a batch, with a fast path for integer arithmetic on one row.
 pub(crate) fn evaluated(expr: &Expression, rows: &RecordBatch) -> Result<ArrayRef> {
     match (rows.num_rows() == 1).then(|| computed(expr, rows.columns())).flatten() {
         Some(ScalarValue::Int32(Some(value))) => Ok(Arc::new(Int32Array::from(vec![value]))),

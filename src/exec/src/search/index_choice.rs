@@ -22,8 +22,8 @@ use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::{Indexed, TableLayout, VectorIndexDef};
 use std::sync::Arc;
 
-/// The best index for a value and a metric; `column` is that value, if it is a column. Of several that would do, a partial one is the
-/// smallest, and a graph finds more than lists.
+/// The best index for a value and a metric. `column` is that value, if it is a column. A partial index is preferred because it
+/// is smaller, and HNSW over IVFFlat because its recall is higher.
 pub(super) fn choose(
     table: &Table,
     layout: &TableLayout,
@@ -127,7 +127,7 @@ impl LateChoice {
     }
 }
 
-/// The expression with what reads no column as a constant, as after a parameter's value was put in.
+/// Folds the constant parts of an expression, such as those that remain after a parameter's value is substituted.
 pub(super) fn folded(expr: &Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
     let nothing = RecordBatch::new_empty(Arc::new(Schema::empty()));
     let fold = |expr: Arc<dyn PhysicalExpr>| {
@@ -138,7 +138,7 @@ pub(super) fn folded(expr: &Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
         }
         Ok(match expr.evaluate(&nothing) {
             Ok(ColumnarValue::Scalar(value)) => Transformed::yes(lit(value)),
-            // What fails does so when the query runs, if it comes to that.
+            // An error is left for run time, where the expression may never be evaluated.
             _ => Transformed::no(expr),
         })
     };

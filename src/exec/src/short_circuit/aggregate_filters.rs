@@ -15,7 +15,7 @@ use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use quiver_functions::window_filter;
 
-/// The rule.
+/// The rule that guards the arguments of a call with its FILTER.
 #[derive(Debug)]
 pub(crate) struct FiltersBeforeArguments;
 

@@ -14,7 +14,7 @@ use datafusion::physical_plan::projection::{ProjectionExec, all_columns, remove_
 use quiver_functions::Footprint;
 use std::sync::Arc;
 
-/// Wraps the rule.
+/// Wraps DataFusion's rule that pushes projections down.
 #[derive(Debug)]
 pub(crate) struct ProjectionsAboveFilters(pub(crate) Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 

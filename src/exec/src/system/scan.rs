@@ -45,7 +45,7 @@ impl TableProvider for NumberedScan {
         TableType::View
     }
 
-    // As `async_trait` writes it, but without a future that holds `filters`: see `CollectionTable`.
+    // The signature that `async_trait` generates, but without a future that holds `filters`. See `CollectionTable`.
     fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
         &'life0 self,
         _state: &'life1 dyn Session,

@@ -53,7 +53,7 @@ impl Node {
         txn
     }
 
-    /// What a statement of `txn` reads; its first column, which is a bigint.
+    /// Runs a query in `txn` and returns its first column, which must be a bigint.
     async fn query(&self, txn: &mut Txn, table: &Arc<Table>, sql: &str) -> Vec<i64> {
         let batches = self.batches(txn, table, sql).await;
         batches
@@ -204,7 +204,7 @@ fn nearest(model: &Model, query: &[f32], lang: Option<&str>) -> Vec<i64> {
     rows.into_iter().map(|(_, id)| id).collect()
 }
 
-/// Everything that is asked of a state of the table.
+/// Checks the results of all test queries against the model of the table.
 async fn check(node: &Node, txn: &mut Txn, table: &Arc<Table>, model: &Model, random: &mut StdRng) {
     let query: Vec<f32> = (0..DIM).map(|_| random.random_range(-1.0..1.0f32)).collect();
     let text = vector::format(&query);
@@ -261,7 +261,7 @@ async fn a_random_history_reads_as_brute_force_says() {
                     committed = model.clone();
                     txn = node.begin().await;
                 }
-                // Before its first commit there is no table to come back to.
+                // Before the first commit there is no table to roll back to.
                 8 if !committed.is_empty() => {
                     txn.rollback().await;
                     model = committed.clone();

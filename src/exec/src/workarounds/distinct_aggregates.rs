@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::single_distinct_to_groupby::SingleDistinctToGroupBy;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
-/// The rule, in the place of DataFusion's.
+/// The rule that replaces DataFusion's `SingleDistinctToGroupBy`.
 #[derive(Debug, Default)]
 pub(crate) struct DistinctAsGroups(SingleDistinctToGroupBy);
 
@@ -35,7 +35,7 @@ impl OptimizerRule for DistinctAsGroups {
     }
 }
 
-/// Whether an aggregate of different values takes numerics with scales of their own. `count` takes their keys.
+/// Whether a DISTINCT aggregate takes numerics whose scales may differ. `count` is exempt, because it takes their keys.
 fn has_scales(groups: &Aggregate) -> bool {
     let is_numeric =
         |arg: &Expr| arg.get_type(groups.input.schema()).is_ok_and(|ty| ty == DataType::LargeBinary);

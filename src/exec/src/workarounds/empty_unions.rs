@@ -10,7 +10,7 @@ use datafusion::optimizer::propagate_empty_relation::PropagateEmptyRelation;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// The rule, in the place of DataFusion's.
+/// The rule that replaces DataFusion's `PropagateEmptyRelation`.
 #[derive(Debug, Default)]
 pub(crate) struct PruneEmptyUnionInputs(PropagateEmptyRelation);
 
@@ -48,7 +48,7 @@ fn in_union(Union { mut inputs, schema }: Union) -> Result<Transformed<LogicalPl
         [] => LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: false, schema }),
         [only] => named(only.clone(), &schema)?,
         [first, ..] => {
-            // A union is called as its first branch is.
+            // A union takes its column names from its first branch.
             *first = Arc::new(named(first.clone(), &schema)?);
             LogicalPlan::Union(Union { inputs, schema })
         }
@@ -56,7 +56,7 @@ fn in_union(Union { mut inputs, schema }: Union) -> Result<Transformed<LogicalPl
     Ok(Transformed::yes(plan))
 }
 
-/// A branch whose columns are called as those of the union.
+/// Renames the columns of a branch to those of the union.
 fn named(branch: Arc<LogicalPlan>, schema: &DFSchema) -> Result<LogicalPlan> {
     let columns = branch.schema().columns().into_iter().zip(schema.iter());
     let columns = columns.map(|(column, (qualifier, field))| {

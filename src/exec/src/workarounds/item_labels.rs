@@ -1,5 +1,5 @@
-//! Keeps the labels that say the SQL type of an array's items, as those of `varchar[]` do. DataFusion drops them from a single value
-//! that it holds on to: a row of the first side of a join without keys, or the first value of a group.
+//! Keeps the labels that give the SQL type of an array's items, as for `varchar[]`. DataFusion drops them when it stores a single
+//! value: a row of the first side of a join without keys, or the first value of a group.
 
 use arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
@@ -25,11 +25,11 @@ fn has_labels(ty: &DataType) -> bool {
     }
 }
 
-/// Both rules.
+/// The rule that preserves these labels.
 #[derive(Debug)]
 pub(crate) struct KeepItemLabels;
 
-/// For the first values that DISTINCT ON and correlated subqueries are planned with.
+/// Handles the `first_value` aggregates with which DISTINCT ON and correlated subqueries are planned.
 impl OptimizerRule for KeepItemLabels {
     fn name(&self) -> &str {
         "keep_item_labels"
@@ -69,7 +69,7 @@ impl OptimizerRule for KeepItemLabels {
     }
 }
 
-/// A hash join by a constant pairs the same rows as a join without keys, and copies them as they are.
+/// Turns joins without keys into hash joins on a constant, which pair the same rows and keep their labels.
 pub(crate) fn joins_keeping_labels(plan: Plan) -> Result<Plan> {
     let by_constant = |node: Plan| {
         let (left, right, filter, kind, columns) = if let Some(join) = node.downcast_ref::<CrossJoinExec>() {

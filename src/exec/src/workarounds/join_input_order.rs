@@ -1,9 +1,9 @@
 //! Hides what is known about the order of an input from a join or grouping sets that would draw false conclusions from it.
 //!
-//! DataFusion takes a column that is constant on the padded side of an outer join, such as the result of `max(x)`, for constant above
-//! the join, too. It also appends the order of a join's build side to that of its probe side, which holds only if the probe side has no
-//! ties. And it takes two equal columns for equal above grouping sets, which pad only one of them. In each case it then
-//! leaves out a sort that is needed.
+//! DataFusion assumes that a column which is constant on the padded side of an outer join, such as the result of `max(x)`, is
+//! also constant above the join. It appends the order of a join's build side to that of its probe side, which holds only if
+//! the probe side has no ties. And it assumes that two equal columns stay equal above grouping sets, which may pad only one
+//! of them. In each case it then leaves out a sort that is needed.
 
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, internal_err};
@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The rule. It runs once the sides of joins are chosen, and before sorts are placed.
+/// The rule that hides such orders. It runs after the sides of joins are chosen, and before sorts are placed.
 #[derive(Debug)]
 pub(crate) struct HideFalseOrders;
 
@@ -83,7 +83,8 @@ fn may_be_sorted(plan: &Plan) -> bool {
 #[derive(Debug)]
 pub(crate) struct UnorderedExec {
     input: Plan,
-    /// Whether it is needed during one rule only. Otherwise it has to stay, because a sort asks its input again when it is executed.
+    /// Whether the operator is needed during one rule only. Otherwise it must stay, because a sort checks its input's order
+    /// again at run time.
     is_removable: bool,
     properties: Arc<PlanProperties>,
 }

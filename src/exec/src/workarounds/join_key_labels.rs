@@ -7,7 +7,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use quiver_functions::LABEL;
 
-/// The rule.
+/// The rule that removes labels from join keys.
 #[derive(Debug)]
 pub(crate) struct UnlabelledJoinKeys;
 

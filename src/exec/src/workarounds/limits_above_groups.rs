@@ -10,7 +10,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use std::sync::Arc;
 
-/// The rule, which takes groups under a limit for rows in no order.
+/// Wraps DataFusion's rule for sorts, so that it sees the groups below a limit as unordered.
 #[derive(Debug)]
 pub(crate) struct LimitsAboveGroups(pub(crate) Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 

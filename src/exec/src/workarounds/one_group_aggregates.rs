@@ -12,7 +12,7 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use quiver_functions::{for_each_group, is_collected};
 use std::sync::Arc;
 
-/// The rule. After all that look for aggregates by what they are.
+/// The rule that wraps such aggregates. It runs after all rules that recognise aggregates by their function.
 #[derive(Debug)]
 pub(crate) struct AggregatesForEachGroup;
 
@@ -54,7 +54,7 @@ fn wants(call: &AggregateFunctionExpr, is_grouped: bool) -> bool {
     }
 }
 
-/// The aggregate itself, or its lower half if it is computed in parts: that one reads the rows.
+/// The stage of an aggregate that reads the raw rows: the aggregate itself, or its partial stage if it has one.
 pub(crate) fn over_raw_rows(mut aggregate: &AggregateExec) -> Option<&AggregateExec> {
     while aggregate.mode().input_mode() == AggregateInputMode::Partial {
         let mut input = aggregate.input();

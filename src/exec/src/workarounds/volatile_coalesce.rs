@@ -15,7 +15,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use std::fmt;
 use std::sync::Arc;
 
-/// The function for arguments of one type. It stands in the plan until `lowered` makes a `FirstNotNull` of it.
+/// The function, for arguments of one type. It stays in the plan until `lowered` replaces it with a `FirstNotNull`.
 pub fn coalesce_once() -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(CoalesceOnce(Signature::variadic_any(Volatility::Volatile))))
 }

@@ -1,4 +1,4 @@
-//! The rows that windows need: a value that depends on no later row is the same over the first rows of its partition.
+//! Determines the rows that windows need. A value that depends on no later row can be computed from a prefix of its partition.
 
 use super::{Needed, leading_groups};
 use crate::plan_nodes::windows_of;
@@ -47,7 +47,7 @@ pub(crate) fn last_number(op: Operator, bound: &ScalarValue) -> Option<usize> {
     }
 }
 
-/// The window whose values an expression over a plan's rows has, if that plan computes it, perhaps below a projection.
+/// The window function that computes a value of a plan, perhaps below a projection.
 fn computed_by<'a>(
     value: &Arc<dyn PhysicalExpr>,
     plan: &'a Arc<dyn ExecutionPlan>,
@@ -87,7 +87,7 @@ fn first_of_partitions(windows: &[Arc<dyn WindowExpr>], mut needed: Needed) -> O
     (!needed.order_by.is_empty()).then_some(Needed { has_more_keys: true, ..needed })
 }
 
-/// Whether a row's value depends on no row behind its peers.
+/// Whether a row's value depends on no row after its peers.
 pub(crate) fn looks_back(window: &Arc<dyn WindowExpr>) -> bool {
     let name = own_function(window).map(|function| function.fun().name());
     let is_aggregate = !window.as_any().is::<StandardWindowExpr>();
@@ -95,7 +95,7 @@ pub(crate) fn looks_back(window: &Arc<dyn WindowExpr>) -> bool {
     if is_aggregate || own_function(window).is_some_and(|function| function.fun().inner().is::<NthValue>()) {
         return !matches!(window.get_window_frame().end_bound, WindowFrameBound::Following(_));
     }
-    // Not `lag`: it keeps its name where it is turned round to run over rows in the opposite order.
+    // `lag` is excluded, because it keeps its name when it is reversed to run over rows in the opposite order.
     matches!(name, Some("row_number" | "rank" | "dense_rank"))
 }
 

@@ -37,7 +37,7 @@ pub(in crate::joins) struct Access {
     pub(super) condition: Option<IndexCondition>,
     /// The position of a join key that scans below the right side can be confined to, through aggregates, windows, unions and joins too.
     pub(super) key: Option<usize>,
-    /// Without an index, the keys only spare an aggregate the groups that have no partner.
+    /// Whether an index finds the inner rows. Without one, the keys only let an aggregate skip the groups that have no partner.
     pub(in crate::joins) has_index: bool,
 }
 

@@ -22,8 +22,8 @@ impl OpenPartitions {
         Ok(OpenPartitions { binding, positions: HashMap::new() })
     }
 
-    /// For each partition that one outer row's alternatives allow, the positions of its shards and the alternatives by its own column ids.
-    /// Partitions that are not open yet are added to `shards`.
+    /// For each partition that one outer row's alternatives allow, returns the positions of its shards and the alternatives with
+    /// the partition's column ids. Partitions that are not open yet are added to `shards`.
     pub(super) fn open(
         &mut self,
         scan: &CollectionScanExec,
