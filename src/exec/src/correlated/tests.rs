@@ -1,4 +1,4 @@
-//! Lateral joins and correlated subqueries against brute force.
+//! Compares lateral joins and correlated subqueries with brute force.
 #![allow(clippy::unwrap_used)] // tests
 
 use crate::testing::{Docs, Fixture};

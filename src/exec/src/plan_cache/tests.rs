@@ -12,7 +12,7 @@ use datafusion::physical_plan::{collect, displayable};
 
 const ROWS: usize = 500;
 
-/// A plan with slots, as a statement keeps it.
+/// A generic plan, as a statement caches it.
 struct Kept<'a> {
     fixture: &'a Fixture,
     reusable: ReusablePlan,
@@ -40,7 +40,7 @@ impl Kept<'_> {
     }
 }
 
-/// Parameters as a statement's analysis leaves them: with types, all of them int8.
+/// Gives all parameters the type `int8`, because the analyser leaves parameters typed.
 fn typed(plan: LogicalPlan) -> LogicalPlan {
     let int8 = Arc::new(Field::new("", DataType::Int64, true));
     let typed = |expr: Expr| match expr {
@@ -76,7 +76,7 @@ async fn keys_are_made_of_parameters() {
     let divided = Kept::of(&fixture, "id = 10 / $1").await;
     assert!(divided.ids(0_i64).await.is_err());
     assert_eq!(divided.ids(2_i64).await.unwrap(), [5]);
-    // Nothing says here that it is not to be worked out; there a condition without columns does.
+    // A condition without columns may guard the key, so the key must not be computed in advance.
     let guarded = Kept::of(&fixture, "id = 10 / $1 AND $1 <> 0").await;
     assert!(!guarded.is_looked_up());
     assert_eq!(guarded.ids(0_i64).await.unwrap(), Vec::<i64>::new());

@@ -1,4 +1,4 @@
-//! Searches against brute force, over memory and over sealed segments.
+//! Compares searches with brute force, over memtables and over sealed segments.
 #![allow(clippy::unwrap_used)] // tests
 
 use crate::testing::{DIM, Docs, Fixture};
@@ -116,7 +116,7 @@ async fn similarity_descending_is_a_search_too() {
         let key = key.replace("$q", &format!("'{}'", format(&query)));
         let sql = format!("SELECT id, {key} AS s FROM docs ORDER BY s DESC NULLS LAST LIMIT 7");
         check(&fixture, &sql, &docs.nearest(Metric::Cosine, &query, |_| true)[..7]).await;
-        // NULLs come first when nothing is said, in any order among themselves.
+        // NULLs come first by default, in any order among themselves.
         let k = nulls.len() + 5;
         let sql = format!("SELECT id, {key} AS s FROM docs ORDER BY s DESC LIMIT {k}");
         assert!(fixture.explain(&sql).await.contains("VectorTopK"), "{sql}");
@@ -152,7 +152,7 @@ async fn a_bound_on_the_distance_needs_no_filter() {
             );
             let expected: Vec<usize> =
                 near.iter().copied().take(10).filter(|row| distance(*row) <= bound).collect();
-            // The turned-round form rounds differently at the bound itself.
+            // The reversed form rounds differently at the bound itself.
             if comparison.starts_with('1') && bound != 0.0 && bound != 100.0 {
                 assert!(fixture.rows(&sql).await.len().abs_diff(expected.len()) <= 1, "{sql}");
             } else {

@@ -6,7 +6,7 @@ use arrow::array::{ArrayRef, Int32Array, Int64Array, StringArray};
 use quiver_base::SqlType;
 use std::sync::Arc;
 
-/// `notes`: values are numbers where the kind is `num`. `kinds`: a row each, with a weight of which some are zero.
+/// The values of `notes` are numbers where the kind is `num`. `kinds` has one row for each kind, and some weights are zero.
 fn fixture() -> Fixture {
     let mut fixture = Fixture::new();
     let rows = 40;

@@ -25,7 +25,7 @@ fn has_labels(ty: &DataType) -> bool {
     }
 }
 
-/// The rule that preserves these labels.
+/// Preserves these labels. It is both a logical and a physical rule.
 #[derive(Debug)]
 pub(crate) struct KeepItemLabels;
 

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 
-/// Whether its argument is at least what a session has set.
+/// A function that tests whether its argument is at least the value of a session setting.
 #[derive(Debug)]
 struct AtLeast(Arc<AtomicI32>, Signature);
 
