@@ -1,13 +1,22 @@
-//! The edit distances and the Soundex codes of the extension `fuzzystrmatch`.
+//! The extension `fuzzystrmatch`: edit distances and phonetic codes.
+
+mod daitch_mokotoff;
+mod double_metaphone;
+mod metaphone;
 
 use crate::{Args, Function};
-use arrow::array::{Array, ArrayRef, Int32Array, StringArray};
+use arrow::array::{Array, ArrayRef, Int32Array, ListBuilder, StringArray, StringBuilder};
+use daitch_mokotoff::daitch_mokotoff;
 use datafusion::logical_expr::Volatility::Immutable;
+use double_metaphone::double_metaphone;
+use metaphone::metaphone;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
 /// The most characters of an argument of `levenshtein`, as in PostgreSQL.
 const CHARACTERS_MAX: usize = 255;
+/// The most bytes of the argument and the result of `metaphone`, as in PostgreSQL.
+const METAPHONE_BYTES_MAX: usize = 255;
 
 /// The Soundex digit of each letter from A to Z.
 const SOUNDEX_DIGITS: &[u8; 26] = b"01230120022455012623010202";
@@ -18,7 +27,13 @@ pub fn function(name: &str, count: usize) -> Option<(Function, Vec<SqlType>)> {
         ("levenshtein", 2 | 5) | ("levenshtein_less_equal", 3 | 6) => {
             (2, Function::new(name, Immutable, SqlType::Int4, distances))
         }
-        ("soundex" | "text_soundex", 1) => (1, Function::new(name, Immutable, SqlType::Text, codes)),
+        ("soundex" | "text_soundex", 1) => (1, coding(name, soundex)),
+        ("dmetaphone", 1) => (1, coding(name, |text| double_metaphone(text).primary)),
+        ("dmetaphone_alt", 1) => (1, coding(name, |text| double_metaphone(text).alternate)),
+        ("metaphone", 2) => (1, Function::new(name, Immutable, SqlType::Text, metaphones)),
+        ("daitch_mokotoff", 1) => {
+            (1, Function::new(name, Immutable, SqlType::Array(Box::new(SqlType::Text)), code_lists))
+        }
         ("difference", 2) => (2, Function::new(name, Immutable, SqlType::Int4, differences)),
         _ => return None,
     };
@@ -84,8 +99,39 @@ fn soundex(text: &str) -> String {
     std::iter::once(bytes[0].to_ascii_uppercase()).chain(digits).map(char::from).collect()
 }
 
-fn codes(args: &Args<'_>) -> Result<ArrayRef> {
-    Ok(Arc::new(args.text(0)?.iter().map(|text| text.map(soundex)).collect::<StringArray>()))
+/// The function that returns one code for each text.
+fn coding(name: &str, code: fn(&str) -> String) -> Function {
+    Function::new(name, Immutable, SqlType::Text, move |args| {
+        Ok(Arc::new(args.text(0)?.iter().map(|text| text.map(code)).collect::<StringArray>()))
+    })
+}
+
+fn metaphones(args: &Args<'_>) -> Result<ArrayRef> {
+    let too_long = |what: &str| {
+        let message = format!("{what} exceeds the maximum length of {METAPHONE_BYTES_MAX} bytes");
+        Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message))
+    };
+    let code = |(text, length): (&str, i64)| match usize::try_from(length).unwrap_or(0) {
+        _ if text.is_empty() => Ok(String::new()),
+        _ if text.len() > METAPHONE_BYTES_MAX => too_long("argument"),
+        0 => Err(Error::new(SqlState::ZERO_LENGTH_CHARACTER_STRING, "output cannot be empty string")),
+        length @ ..=METAPHONE_BYTES_MAX => Ok(metaphone(text, length)),
+        _ => too_long("output"),
+    };
+    let (texts, lengths) = (args.text(0)?, args.int8(1)?);
+    let codes = texts.iter().zip(&lengths).map(|(text, length)| text.zip(length).map(code).transpose());
+    Ok(Arc::new(codes.collect::<Result<StringArray>>()?))
+}
+
+/// The Daitch-Mokotoff codes of each name, or NULL if it has no letter.
+fn code_lists(args: &Args<'_>) -> Result<ArrayRef> {
+    let item = Arc::new(SqlType::Text.field("item", true));
+    let mut lists = ListBuilder::new(StringBuilder::new()).with_field(item);
+    for name in &args.text(0)? {
+        let codes = name.map(daitch_mokotoff).filter(|codes| !codes.is_empty());
+        lists.append_option(codes.map(|codes| codes.into_iter().map(Some)));
+    }
+    Ok(Arc::new(lists.finish()))
 }
 
 /// The number of positions at which the codes of two texts agree.

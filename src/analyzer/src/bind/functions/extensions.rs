@@ -29,11 +29,6 @@ pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Res
         _ if name.starts_with("pgp_") && has_pgcrypto() => {
             return Err(Error::unsupported(format!("the function {name}")));
         }
-        "metaphone" | "dmetaphone" | "dmetaphone_alt" | "daitch_mokotoff"
-            if is_installed("fuzzystrmatch", schema, typing) =>
-        {
-            return Err(Error::unsupported(format!("the function {name}")));
-        }
         _ if let Some(found) = fuzzystrmatch::function(name, args.len())
             && is_installed("fuzzystrmatch", schema, typing) =>
         {
