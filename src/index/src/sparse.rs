@@ -63,7 +63,6 @@ pub struct SparseBuilder {
     presence: Vec<u64>,
     present: u32,
     memory: quiver_base::Reservation,
-    budget: Arc<MemoryBudget>,
 }
 
 impl SparseBuilder {
@@ -76,7 +75,6 @@ impl SparseBuilder {
             presence: Vec::new(),
             present: 0,
             memory: budget.empty(),
-            budget: budget.clone(),
         }
     }
 
@@ -84,12 +82,10 @@ impl SparseBuilder {
     pub fn push(&mut self, vector: Option<(&[u32], &[f32])>) -> Result<()> {
         let row = u32::try_from(self.squares.len())
             .map_err(|_| Error::internal("too many rows for one segment"))?;
-        if row.is_multiple_of(1024) {
-            let bytes =
-                (self.postings.len() + 1024) * 2 * size_of::<(u32, u32, f32)>() + self.squares.len() * 16;
-            self.memory = self.budget.empty();
-            self.memory = self.budget.try_reserve("Building an index of sparse vectors", bytes)?;
-        }
+        // `write` copies the postings, so each counts twice.
+        let postings = 2 * vector.map_or(0, |(places, _)| places.len());
+        let bytes = postings * size_of::<(u32, u32, f32)>() + 2 * size_of::<f64>();
+        self.memory.try_grow("Building an index of sparse vectors", bytes)?;
         if row.is_multiple_of(64) {
             self.presence.push(0);
         }

@@ -161,7 +161,8 @@ pub(super) fn assign(
             .zip(owners.chunks_mut(share))
             .map(|(vectors, owners)| scope.spawn(move || assign_some(vectors, centres, owners, cancel)))
             .collect();
-        workers.into_iter().map(|worker| worker.join().unwrap_or(0)).sum()
+        let joined = workers.into_iter().map(|worker| worker.join());
+        joined.map(|moved| moved.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).sum()
     });
     check(cancel)?;
     Ok(moved)

@@ -40,6 +40,14 @@ fn dense(vector: &SparseVector) -> Vec<f32> {
     out
 }
 
+#[test]
+fn a_build_reserves_the_postings_of_each_row() {
+    let (places, values) = (Vec::from_iter(0..1_000), vec![1.0; 1_000]);
+    let mut builder = SparseBuilder::new(&MemoryBudget::new(1 << 20));
+    let error = (0..100).find_map(|_| builder.push(Some((&places, &values))).err()).unwrap();
+    assert_eq!(error.state(), quiver_base::SqlState::OUT_OF_MEMORY);
+}
+
 proptest! {
     #[test]
     fn scores_are_those_of_dense_vectors(a in some_vector(), b in some_vector()) {
