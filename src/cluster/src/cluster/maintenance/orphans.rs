@@ -61,7 +61,7 @@ impl Scheduler {
             if let Err(error) = destroyed {
                 tracing::warn!(
                     %error, shard = %id,
-                    "garbage collection: could not delete this follower's objects of a dropped shard; \
+                    "garbage collection: could not delete the objects of a dropped shard; \
                      they take up disk space but do not affect queries"
                 );
                 self.sweep_later();
