@@ -3,7 +3,7 @@
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use quiver_index::{
-    AskedCodes, BuildControl, Effort, Element, HnswGraph, HnswParams, Mapped, Metric, RowCodes, RowSet,
+    BuildControl, CodedQuery, Effort, Element, HnswGraph, HnswParams, Mapped, Metric, RowCodes, RowSet,
     VectorColumn, VectorIndex, distance, exact_search, search_segment, sifted_search,
 };
 use rand::rngs::StdRng;
@@ -138,7 +138,7 @@ fn without_index(c: &mut Criterion) {
         group.bench_function(format!("by codes/{dim}"), |it| {
             it.iter(|| {
                 let query = query();
-                let asked = AskedCodes::new(Metric::L2, query).expect("a query with a length");
+                let asked = CodedQuery::new(Metric::L2, query).expect("a query with a length");
                 sifted_search(&column, (&codes, &asked), (Metric::L2, query), K, None, None)
             });
         });

@@ -157,9 +157,9 @@ impl DiskSpace {
     }
 
     /// Whether a directory is on one of the disks that are tracked.
-    pub fn has(&self, folder: &Path) -> bool {
+    pub fn has(&self, directory: &Path) -> bool {
         let device = |path: &Path| path.metadata().map(|meta| meta.dev()).ok();
-        device(folder).is_some_and(|own| self.places.iter().any(|place| device(place) == Some(own)))
+        device(directory).is_some_and(|own| self.places.iter().any(|place| device(place) == Some(own)))
     }
 
     /// The size of the reserve, which ordinary writes may not use, in bytes.

@@ -172,13 +172,13 @@ mod tests {
 
     #[test]
     fn batches_beyond_the_memory_go_to_a_file_that_has_no_name_and_a_limit() {
-        let (folder, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::new(16_000));
-        let disk = DiskSpace::open(folder.path(), None, Some(0)).unwrap();
+        let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::new(16_000));
+        let disk = DiskSpace::open(directory.path(), None, Some(0)).unwrap();
         let files = TemporaryFiles { disk, session_bytes: Arc::default(), limit_bytes: Some(50_000) };
         let mut store = RowStore::new(&memory, "rows", Some(files.clone()));
         (0..20).for_each(|at| store.push(batch(at)).unwrap());
         assert!(store.has_spilled() && memory.used_bytes() < 4_000);
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
         assert!(store.batches().zip(0..).all(|(found, at)| found.unwrap() == batch(at)));
         let refused = (0..100).find_map(|at| store.push(batch(at)).err()).unwrap();
         assert_eq!(refused.state(), SqlState::CONFIGURATION_LIMIT_EXCEEDED);

@@ -15,7 +15,7 @@ use crate::cluster::maintenance::{DiskAdmission, Maintenance, Mirror, Scheduler}
 use crate::cluster::open::Seat;
 use crate::cluster::sequences::Sequences;
 use crate::config::ClusterConfig;
-use crate::folder::{Folder, RESTORING};
+use crate::data_directory::{DataDirectory, RESTORING};
 use crate::ids::IdAllocator;
 use crate::layout::{IndexCompiler, Layouts};
 use crate::locks::Locks;
@@ -87,13 +87,13 @@ impl Cluster {
         if let Some(others) = config.nodes.clone() {
             return Cluster::open_among_others(config, others).await;
         }
-        let folder = Folder::open(&config.data_dir)?;
-        Cluster::open_alone(config, folder).await
+        let directory = DataDirectory::open(&config.data_dir)?;
+        Cluster::open_alone(config, directory).await
     }
 
     /// Opens the data directory of a single server, which no other node can reach.
-    pub(crate) async fn open_alone(config: ClusterConfig, folder: Folder) -> Result<Arc<Cluster>> {
-        let cluster = Cluster::open_folder(config, folder, Seat::alone()).await?;
+    pub(crate) async fn open_alone(config: ClusterConfig, directory: DataDirectory) -> Result<Arc<Cluster>> {
+        let cluster = Cluster::open_directory(config, directory, Seat::alone()).await?;
         if !cluster.election().lead_alone().await? {
             let error = Error::new(
                 SqlState::CONFIG_FILE_ERROR,
@@ -260,7 +260,7 @@ impl Cluster {
         let cluster = self.clone();
         let stopped = tokio::task::spawn_blocking(move || cluster.replica.proposer.stop()).await;
         let closed = self.replica.nodes.as_ref().map_or(Ok(()), |nodes| nodes.standing.close());
-        self.replica.folder.unlock();
+        self.replica.directory.unlock();
         stopped.map_err(|panic| Error::internal(format!("could not stop the Raft log: {panic}")))?;
         closed?;
         checkpoint
@@ -290,7 +290,7 @@ impl Cluster {
         self.scheduler.stop().await;
         let cluster = self.clone();
         tokio::task::spawn_blocking(move || cluster.replica.proposer.stop()).await.expect("the log stops");
-        self.replica.folder.unlock();
+        self.replica.directory.unlock();
     }
 
     /// The disk of this node's data directory.

@@ -23,7 +23,7 @@ mod cluster;
 mod command;
 mod config;
 mod data;
-mod folder;
+mod data_directory;
 mod ids;
 mod intercepted;
 mod keys;

@@ -12,7 +12,7 @@ pub(crate) enum Bug {
     /// The wait for a read snapshot ends one commit early.
     WaitEndsEarly,
     /// A statement shares a snapshot request that was sent before the statement began.
-    JoinsSentQuestion,
+    JoinsSentRequest,
     /// A node hands out read snapshots without confirming that it is still the leader.
     DeposedLeaderAnswers,
     /// A statement goes on reading after a Raft snapshot has replaced its node's state.

@@ -3,7 +3,7 @@
 
 use crate::config::ClusterConfig;
 use crate::data::DataGroup;
-use crate::folder::Folder;
+use crate::data_directory::DataDirectory;
 use crate::meta::MetaGroup;
 use crate::nodes::Nodes;
 use crate::oracle::Oracle;
@@ -26,7 +26,7 @@ pub struct Replica {
     /// The other nodes, if this server is configured for a cluster.
     pub(crate) nodes: Option<Arc<Nodes>>,
     stopping: AtomicBool,
-    pub(crate) folder: Folder,
+    pub(crate) directory: DataDirectory,
     #[cfg(test)]
     pub(crate) crash_at: parking_lot::Mutex<Option<&'static str>>,
     /// Whether a simulation stands in for the other nodes.
@@ -39,7 +39,7 @@ quiver_base::opaque_debug!(Replica);
 /// The result of opening the data directory: groups that are replaying their logs.
 pub(crate) struct Opened {
     pub(crate) config: ClusterConfig,
-    pub(crate) folder: Folder,
+    pub(crate) directory: DataDirectory,
     pub(crate) disk: Arc<DiskSpace>,
     pub(crate) raft: RaftNode,
     pub(crate) oracle: Arc<Oracle>,
@@ -64,7 +64,7 @@ impl Replica {
             proposer: Proposer::new(opened.raft, opened.oracle),
             nodes: opened.nodes,
             stopping: AtomicBool::new(false),
-            folder: opened.folder,
+            directory: opened.directory,
             #[cfg(test)]
             crash_at: Default::default(),
             #[cfg(test)]
@@ -79,7 +79,7 @@ impl Replica {
 
     /// The unique id of this cluster.
     pub fn cluster_id(&self) -> u64 {
-        self.folder.cluster()
+        self.directory.cluster()
     }
 
     /// How many data groups there are: see [`quiver_catalog::Catalog::least_used_group`].

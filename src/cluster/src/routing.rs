@@ -5,7 +5,7 @@ mod session_service;
 pub use session_service::SessionService;
 
 use crate::Leadership;
-use crate::nodes::ask::{Question, ask};
+use crate::nodes::ask::{NodeRequest, ask};
 use crate::nodes::leaderless::{Leaderless, no_leader};
 use crate::nodes::{Nodes, PassedSession, Purpose};
 use crate::replica::Replica;
@@ -152,7 +152,7 @@ impl SessionRouter {
             .map(|(node, _)| async move {
                 loop {
                     if let Some(address) = nodes.book.address(node)
-                        && ask(&nodes.endpoint, &address, &Question::Who).await.is_ok()
+                        && ask(&nodes.endpoint, &address, &NodeRequest::Who).await.is_ok()
                     {
                         return;
                     }

@@ -3,7 +3,7 @@
 
 use crate::cluster::ownership;
 use crate::config::ClusterConfig;
-use crate::folder::{new_node, open_cache_only};
+use crate::data_directory::{new_node, open_cache_only};
 use crate::layout::{IndexCompiler, Layouts, ReceivedTables};
 use crate::monitoring::{Metrics, of_process};
 use crate::nodes::ask::{lost, read, write};

@@ -6,7 +6,7 @@
 use crate::cluster::Cluster;
 use crate::cluster::open::{FirstStart, Seat};
 use crate::config::ClusterConfig;
-use crate::folder::Folder;
+use crate::data_directory::DataDirectory;
 use crate::watched::Watcher;
 use quiver_base::{GroupId, MemoryBudget, NodeId, ReplicaId, Result, SqlState};
 use quiver_raft::testing::{Network, PATIENCE};
@@ -32,8 +32,8 @@ struct Member {
 
 /// Opens the data directory of a node that belongs to a cluster. No leader is elected yet.
 pub(crate) async fn open_seat(config: ClusterConfig, seat: Seat) -> Result<Arc<Cluster>> {
-    let folder = Folder::open(&config.data_dir)?;
-    Cluster::open_folder(config, folder, seat).await
+    let directory = DataDirectory::open(&config.data_dir)?;
+    Cluster::open_directory(config, directory, seat).await
 }
 
 impl Nodes {

@@ -33,7 +33,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
 use quiver_base::{Error, MemoryBudget, Result};
-use quiver_functions::{pgvector, steady};
+use quiver_functions::{paced, pgvector};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ impl Engine {
     /// Creates an engine whose queries reserve their memory from `memory`.
     pub fn new(memory: Arc<MemoryBudget>) -> Result<Arc<Engine>> {
         cancel::hand_on_interrupts();
-        let steady = steady(&memory, pgvector::sized::all(&memory));
+        let paced = paced(&memory, pgvector::sized::all(&memory));
         let memory_limit_bytes = memory.limit_bytes();
         let runtime = runtime(Arc::new(BudgetPool::new(memory.clone(), false)))?;
         let pool = Arc::new(BudgetPool::new(memory, true));
@@ -84,7 +84,7 @@ impl Engine {
         let mut functions =
             SessionStateBuilder::new_from_existing(template.clone()).with_default_features().build();
         for function in
-            pgvector::extension_functions().into_iter().chain([pgvector::vector_view()]).chain(steady)
+            pgvector::extension_functions().into_iter().chain([pgvector::vector_view()]).chain(paced)
         {
             functions.register_udf(function).map_err(from_datafusion)?;
         }

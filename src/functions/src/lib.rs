@@ -16,6 +16,7 @@ mod misc;
 mod numeric;
 mod ordering;
 mod overloads;
+mod paced;
 pub mod pgvector;
 mod pieces;
 mod portable;
@@ -24,7 +25,6 @@ mod recipe;
 mod records;
 mod regexp;
 mod sampling;
-mod steady;
 mod strings;
 pub mod text_search;
 mod tuple_id;
@@ -74,10 +74,10 @@ pub use ordering::{
     has_several_forms, in_one_form, is_key, key, one_zero, one_zero_function, under_one_zero, unsigned_zeros,
 };
 pub use overloads::{has_overloads, hstore_signatures, overload, range_constructors};
+pub use paced::paced;
 pub use portable::{PortableAggregate, PortableFunction, PortableWindow};
 pub use properties::{Effect, Fails, Properties, Reads};
 pub use records::{chosen_value, make_row, row_field, row_is_null, row_values};
-pub use steady::steady;
 pub use strings::identifiers::quote_ident;
 pub use strings::pattern::{like_escape, similar_to_escape};
 pub use strings::regex::{check_pattern, plain_pattern, regex_operator, required_texts};

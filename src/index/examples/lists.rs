@@ -24,14 +24,14 @@ const K: usize = 10;
 fn main() -> Result<(), AnyError> {
     let usage = "usage: lists FOLDER FILE [LISTS]";
     let mut arguments = std::env::args().skip(1);
-    let folder = arguments.next().ok_or(usage)?;
+    let directory = arguments.next().ok_or(usage)?;
     let file = arguments.next().ok_or(usage)?;
     let lists = arguments.next().map_or(Ok(300), |text| text.parse())?;
-    let (folder, file) = (Path::new(&folder), Path::new(&file));
-    let base = read_vectors(&folder.join("base.parquet"))?;
+    let (directory, file) = (Path::new(&directory), Path::new(&file));
+    let base = read_vectors(&directory.join("base.parquet"))?;
     let queries: Vec<Vec<f32>> =
-        read_vectors(&folder.join("queries.parquet"))?.into_iter().take(500).collect();
-    let truth = read_truth(&folder.join("truth_l2_top100.parquet"))?;
+        read_vectors(&directory.join("queries.parquet"))?.into_iter().take(500).collect();
+    let truth = read_truth(&directory.join("truth_l2_top100.parquet"))?;
     let mut bytes = Vec::new();
     VectorColumn::write(&mut bytes, base[0].len() as u16, base.iter().map(|v| Some(&v[..])))?;
     let vectors = VectorColumn::open(Mapped::from_bytes(&bytes))?;

@@ -24,7 +24,7 @@ const PIECE_BYTES: usize = 2 << 20;
 
 fn main() -> Result<(), AnyError> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [folder, dim, threads, efs, options @ ..] = arguments.as_slice() else {
+    let [directory, dim, threads, efs, options @ ..] = arguments.as_slice() else {
         return Err("usage: sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION [l2|cosine|ip]]".into());
     };
     let is_peer = options.first().is_some_and(|it| it == "hnsw_rs");
@@ -36,10 +36,10 @@ fn main() -> Result<(), AnyError> {
         Some("ip") => Metric::InnerProduct,
         Some(other) => return Err(format!("unknown metric {other}").into()),
     };
-    let (folder, dim, threads) = (Path::new(folder), dim.parse::<u16>()?, threads.parse()?);
-    let base = floats(&folder.join("base"))?;
-    let queries = floats(&folder.join("queries"))?;
-    let truth: Vec<u32> = words(&folder.join("truth"))?.into_iter().map(u32::from_le_bytes).collect();
+    let (directory, dim, threads) = (Path::new(directory), dim.parse::<u16>()?, threads.parse()?);
+    let base = floats(&directory.join("base"))?;
+    let queries = floats(&directory.join("queries"))?;
+    let truth: Vec<u32> = words(&directory.join("truth"))?.into_iter().map(u32::from_le_bytes).collect();
     let efs = efs.split(',').map(str::parse).collect::<Result<Vec<usize>, _>>()?;
     if is_peer {
         let began = Instant::now();
@@ -55,7 +55,7 @@ fn main() -> Result<(), AnyError> {
 
     let mut bytes = Vec::new();
     VectorColumn::write(&mut bytes, dim, base.chunks_exact(dim.into()).map(Some))?;
-    let vectors = VectorColumn::open(mapped(&folder.join("vectors"), &bytes)?)?;
+    let vectors = VectorColumn::open(mapped(&directory.join("vectors"), &bytes)?)?;
     drop((base, bytes));
     let began = Instant::now();
     let control = BuildControl { threads, ..BuildControl::unlimited() };
@@ -64,7 +64,7 @@ fn main() -> Result<(), AnyError> {
     HnswGraph::build(&vectors, metric, params, None, &control, &mut graph)?;
     let build = began.elapsed().as_secs_f64();
     let size = graph.len();
-    let graph = VectorIndex::open(mapped(&folder.join("graph"), &graph)?)?;
+    let graph = VectorIndex::open(mapped(&directory.join("graph"), &graph)?)?;
 
     let lines = sweep(&efs, &queries, &truth, |query, ef| {
         let found = search_segment(&vectors, Some(&graph), metric, query, K, Effort::new(ef, 1), None, false);

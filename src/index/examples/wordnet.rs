@@ -26,15 +26,15 @@ const K: usize = 10;
 
 fn main() -> Result<(), AnyError> {
     let mut arguments = std::env::args().skip(1);
-    let folder = arguments.next().ok_or("usage: wordnet FOLDER [THREADS]")?;
+    let directory = arguments.next().ok_or("usage: wordnet FOLDER [THREADS]")?;
     let threads = arguments.next().map_or(Ok(2), |text| text.parse())?;
     let kept = arguments.next();
     let quantization = arguments.next().map_or(Ok(Quantization::Auto), |text| text.parse())?;
-    let folder = Path::new(&folder);
-    let base = read_vectors(&folder.join("base.parquet"))?;
+    let directory = Path::new(&directory);
+    let base = read_vectors(&directory.join("base.parquet"))?;
     let queries: Vec<Vec<f32>> =
-        read_vectors(&folder.join("queries.parquet"))?.into_iter().take(500).collect();
-    let truth = read_truth(&folder.join("truth_l2_top100.parquet"))?;
+        read_vectors(&directory.join("queries.parquet"))?.into_iter().take(500).collect();
+    let truth = read_truth(&directory.join("truth_l2_top100.parquet"))?;
     println!("{} vectors of {} dimensions, kernels: {}", base.len(), base[0].len(), distance::kernel_name());
 
     let mut bytes = Vec::new();
@@ -69,10 +69,10 @@ fn main() -> Result<(), AnyError> {
         ("lexname", "noun.food"),
         ("lexname", "noun.motive"),
     ] {
-        filters.push((value.into(), read_equal(&folder.join("base.parquet"), column, value)?));
+        filters.push((value.into(), read_equal(&directory.join("base.parquet"), column, value)?));
     }
     filters.push(("id % 20 = 0".into(), RowSet::from_fn(vectors.rows(), |row| row % 20 == 0)));
-    let pointers = read_numbers(&folder.join("base.parquet"), "pointers")?;
+    let pointers = read_numbers(&directory.join("base.parquet"), "pointers")?;
     filters
         .push(("pointers >= 5".into(), RowSet::from_fn(vectors.rows(), |row| pointers[row as usize] >= 5)));
     for (name, allowed) in &filters {

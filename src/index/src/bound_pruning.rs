@@ -72,7 +72,7 @@ fn sift(
 }
 
 /// Finds the `k` nearest allowed rows that are not NULL, with the same result as [`exact_search`](crate::exact_search). Rows that
-/// are farther than `rival` may be left out.
+/// are farther than `cutoff` may be left out.
 pub(crate) fn pruned_outcome(
     sketch: &impl Sketch,
     vectors: &VectorColumn,
@@ -80,11 +80,11 @@ pub(crate) fn pruned_outcome(
     query: &[f32],
     k: usize,
     allowed: Option<&RowSet>,
-    rival: Option<f32>,
+    cutoff: Option<f32>,
 ) -> SearchOutcome {
     let mut uppers = TopK::new(k);
-    let rival = rival.map_or(f64::INFINITY, f64::from);
-    let mut limit = rival;
+    let cutoff = cutoff.map_or(f64::INFINITY, f64::from);
+    let mut limit = cutoff;
     let mut kept: Vec<(f64, u32)> = Vec::new();
     let mut visited = 0;
     sift(sketch, allowed_rows(vectors, allowed), |row, known| {
@@ -97,7 +97,7 @@ pub(crate) fn pruned_outcome(
         kept.push((lower, row));
         // The conversion to f32 may have rounded down.
         if uppers.push((upper as f32).next_up(), row) {
-            limit = uppers.bound().map_or(rival, |bound| rival.min(bound.into()));
+            limit = uppers.bound().map_or(cutoff, |bound| cutoff.min(bound.into()));
         }
     });
     kept.retain(|(lower, _)| *lower <= limit);

@@ -40,7 +40,7 @@ pub use ivf::{
 pub use mapped::Mapped;
 pub use maxsim::{ItemRanges, MaxSim, MaxSimIndex};
 pub use metric::Metric;
-pub use row_codes::{AskedCodes, RowCodes};
+pub use row_codes::{CodedQuery, RowCodes};
 pub use row_places::{RowPlaces, RowRun};
 pub use rowset::{RowSet, set_bits};
 pub use scorer::RowScorer;
@@ -49,4 +49,4 @@ pub use segment::{
 };
 pub use sparse::{SparseBuilder, SparseIndex, SparseVector};
 pub use topk::{Neighbor, TopK, compare_scores};
-pub use vector_index::{Effort, Rival, VectorIndex, VectorIndexKind};
+pub use vector_index::{Cutoff, Effort, VectorIndex, VectorIndexKind};

@@ -67,7 +67,7 @@ impl Nibbles {
         self.planes.get(start..start + len).unwrap_or(&self.planes[..len.min(self.planes.len())])
     }
 
-    fn products(&self, rows: [u32; 4], asked: &AskedCodes) -> [i32; 4] {
+    fn products(&self, rows: [u32; 4], asked: &CodedQuery) -> [i32; 4] {
         distance::dot4_u4_i8(rows.map(|row| self.plane(row, asked.rounded.len() / 2)), &asked.rounded)
     }
 
@@ -138,7 +138,7 @@ impl RowCodes {
     /// returns the updated bound. A row without a code is never excluded. Returns the total number of rows.
     pub fn sift(
         &self,
-        asked: &AskedCodes,
+        asked: &CodedQuery,
         rows: impl Iterator<Item = u32>,
         bound: f32,
         mut look: impl FnMut(u32) -> f32,
@@ -171,7 +171,7 @@ impl RowCodes {
 
     /// Moves the rows that the codes do not exclude to the front of the block, and returns their number. Unless `whole` is set,
     /// only the high nibbles are read.
-    fn left(&self, block: &mut [u32], asked: &AskedCodes, limit: &Limit, whole: bool) -> usize {
+    fn left(&self, block: &mut [u32], asked: &CodedQuery, limit: &Limit, whole: bool) -> usize {
         let mut products = [[0.0; 4]; BLOCK / 4];
         for (products, rows) in products.iter_mut().zip(block.chunks(4)) {
             let rows = std::array::from_fn(|at| rows[at.min(rows.len() - 1)]);
@@ -283,7 +283,7 @@ fn halve(codes: &[u8]) -> (f64, f64) {
 
 /// A query that is compared with codes.
 #[derive(Clone, Debug)]
-pub struct AskedCodes {
+pub struct CodedQuery {
     metric: Metric,
     /// The rounded query, padded with a zero to an even length.
     rounded: Vec<i8>,
@@ -306,10 +306,10 @@ struct Limit {
     root: f32,
 }
 
-impl AskedCodes {
+impl CodedQuery {
     /// Rounds a query. Returns `None` if the codes cannot bound its scores, because the metric does not follow from an inner
     /// product or the query's squared length is out of range.
-    pub fn new(metric: Metric, query: &[f32]) -> Option<AskedCodes> {
+    pub fn new(metric: Metric, query: &[f32]) -> Option<CodedQuery> {
         let square = distance::dot(query, query);
         let follows = matches!(metric, Metric::L2 | Metric::InnerProduct | Metric::Cosine);
         if !follows || !SQUARES.contains(&square) {
@@ -325,7 +325,7 @@ impl AskedCodes {
             rest += (f64::from(*x) - f64::from(unit) * f64::from(*rounded)).powi(2);
         }
         rounded.resize(query.len().next_multiple_of(2), 0);
-        Some(AskedCodes {
+        Some(CodedQuery {
             metric,
             sum: rounded.iter().map(|x| i32::from(*x)).sum(),
             rounded,
@@ -392,7 +392,7 @@ mod tests {
     }
 
     /// Rows that high nibbles do not rule out, or whole codes.
-    fn left(codes: &RowCodes, rows: &[u32], asked: &AskedCodes, limit: f32, whole: bool) -> Vec<u32> {
+    fn left(codes: &RowCodes, rows: &[u32], asked: &CodedQuery, limit: f32, whole: bool) -> Vec<u32> {
         let limit = asked.limit(limit);
         let block = |rows: &[u32]| {
             let mut rows = rows.to_vec();
@@ -423,7 +423,7 @@ mod tests {
             let codes = coded(dim, &rows[1..]);
             let all: Vec<u32> = (0..codes.len() as u32).collect();
             for metric in METRICS {
-                let Some(asked) = AskedCodes::new(metric, &rows[0]) else { continue };
+                let Some(asked) = CodedQuery::new(metric, &rows[0]) else { continue };
                 let scores: Vec<f32> = rows[1..].iter().map(|row| metric.score(&rows[0], row)).collect();
                 for limit in scores.iter().flat_map(|score| [score.next_up(), *score]).chain([f32::INFINITY, f32::NAN]) {
                     for whole in [false, true] {
@@ -453,7 +453,7 @@ mod tests {
         let rows = clustered(2_000, 96);
         let codes = coded(96, &rows);
         for metric in METRICS {
-            let asked = AskedCodes::new(metric, &rows[5]).unwrap();
+            let asked = CodedQuery::new(metric, &rows[5]).unwrap();
             let scores: Vec<f32> = rows.iter().map(|row| metric.score(&rows[5], row)).collect();
             let mut sorted = scores.clone();
             sorted.sort_by(f32::total_cmp);
@@ -470,7 +470,7 @@ mod tests {
         let rows = clustered(2_001, 96);
         let codes = coded(96, &rows);
         for metric in METRICS {
-            let asked = AskedCodes::new(metric, &rows[7]).unwrap();
+            let asked = CodedQuery::new(metric, &rows[7]).unwrap();
             for k in [1, 10, 3_000] {
                 let (mut top, mut looked) = (crate::TopK::new(k), 0);
                 let sifted = codes.sift(&asked, 0..2_001, f32::INFINITY, |row| {
@@ -499,11 +499,11 @@ mod tests {
         assert_eq!(codes.lower.planes, rest.lower.planes);
         // A row with the wrong dimensions, and rows that do not exist.
         codes.push(&[1.0]);
-        let asked = AskedCodes::new(Metric::L2, &rows[0]).unwrap();
+        let asked = CodedQuery::new(Metric::L2, &rows[0]).unwrap();
         for whole in [false, true] {
             assert_eq!(left(&codes, &[50, 51, 1, 0, u32::MAX], &asked, 0.0, whole), [50, 51, 0, u32::MAX]);
         }
-        assert!(AskedCodes::new(Metric::L1, &rows[0]).is_none());
-        assert!(AskedCodes::new(Metric::L2, &[0.0; 33]).is_none());
+        assert!(CodedQuery::new(Metric::L1, &rows[0]).is_none());
+        assert!(CodedQuery::new(Metric::L2, &[0.0; 33]).is_none());
     }
 }

@@ -4,7 +4,7 @@
 use crate::bound_pruning::{allowed_rows, for_each_ahead, within};
 use crate::scorer::RowScorer;
 use crate::{
-    AskedCodes, Effort, Metric, Neighbor, RowCodes, RowSet, TopK, VectorColumn, VectorIndex, compare_scores,
+    CodedQuery, Effort, Metric, Neighbor, RowCodes, RowSet, TopK, VectorColumn, VectorIndex, compare_scores,
 };
 use std::fmt;
 use std::ops::Bound;
@@ -138,18 +138,18 @@ pub fn exact_search(
     exact_outcome(vectors, metric, query, k, allowed).neighbors
 }
 
-/// As [`exact_search`], for rows that have codes. Rows that are farther than `rival` may be left out.
+/// As [`exact_search`], for rows that have codes. Rows that are farther than `cutoff` may be left out.
 pub fn sifted_search(
     vectors: &VectorColumn,
-    (codes, asked): (&RowCodes, &AskedCodes),
+    (codes, asked): (&RowCodes, &CodedQuery),
     (metric, query): (Metric, &[f32]),
     k: usize,
     allowed: Option<&RowSet>,
-    rival: Option<f32>,
+    cutoff: Option<f32>,
 ) -> SearchOutcome {
     let mut top = TopK::new(k);
     let asked_rows = RowScorer::new(vectors, metric, query);
-    let bound = rival.unwrap_or(f32::INFINITY);
+    let bound = cutoff.unwrap_or(f32::INFINITY);
     let mut compared = 0;
     let looked_at = codes.sift(asked, allowed_rows(vectors, allowed), bound, |row| {
         compared += 1;

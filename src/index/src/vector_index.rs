@@ -39,12 +39,12 @@ pub struct Effort {
     /// The number of IVFFlat lists to scan.
     pub probes: usize,
     /// The bound from other segments, if they have already yielded k rows.
-    pub rival: Option<Rival>,
+    pub cutoff: Option<Cutoff>,
 }
 
 /// The bound from the results of other segments. Farther rows are not needed, so a graph traversal can end sooner.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Rival {
+pub struct Cutoff {
     /// An upper bound of the scores of those results.
     pub score: f32,
     /// The share of a traversal's candidates that are expanded even if they are farther, because nearer nodes may lie behind
@@ -59,11 +59,11 @@ pub struct Rival {
 
 impl Effort {
     /// Considers every row, by its code where that bounds its distance.
-    pub const EXHAUSTIVE: Effort = Effort { ef: u32::MAX as usize, probes: u32::MAX as usize, rival: None };
+    pub const EXHAUSTIVE: Effort = Effort { ef: u32::MAX as usize, probes: u32::MAX as usize, cutoff: None };
 
     /// Returns an effort with these numbers of candidates and lists, and no bound from other segments.
     pub fn new(ef: usize, probes: usize) -> Effort {
-        Effort { ef, probes, rival: None }
+        Effort { ef, probes, cutoff: None }
     }
 }
 

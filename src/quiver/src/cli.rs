@@ -65,8 +65,8 @@ enum Task {
 /// The number of runtime threads for the tasks that statements spawn. There are more threads than CPUs, so that long CPU-bound
 /// queries do not block other queries: the operating system's scheduler shares the CPUs among them.
 fn workers() -> usize {
-    let processors = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
-    processors * 2 + 2
+    let cpus = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
+    cpus * 2 + 2
 }
 
 /// Runs a command until it is done or the process is told to stop.

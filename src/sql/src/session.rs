@@ -80,7 +80,7 @@ pub(crate) struct Shared {
     /// Cancelled at shutdown: each session ends once its current work has finished.
     pub shutdown: CancellationToken,
     /// The number of CPUs that the server may use.
-    pub processors: usize,
+    pub cpus: usize,
     /// The session that most recently received a message.
     pub talker: Talker,
 }
@@ -136,7 +136,7 @@ impl Session {
         follower: Option<Follower>,
     ) -> Session {
         let since = std::time::Instant::now();
-        let busy_poll = BusyPoll::new(shared.processors, since);
+        let busy_poll = BusyPoll::new(shared.cpus, since);
         let statements = Arc::new(Statements::default());
         registered.info.show(&settings, statements.clone());
         Session {

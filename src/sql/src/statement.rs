@@ -149,7 +149,11 @@ impl Analyzed {
 
     /// How often a query, or the one that finds the rows of a write, ran with which kind of plan.
     pub(crate) fn plans(&self) -> PlanCounts {
-        self.plan.lock().as_ref().and_then(|plan| Some(plan.bound.kept_plan()?.counts())).unwrap_or_default()
+        self.plan
+            .lock()
+            .as_ref()
+            .and_then(|plan| Some(plan.bound.cached_plan()?.counts()))
+            .unwrap_or_default()
     }
 
     /// Returns a plan for the current catalog and settings. Fails with 0A000 if its columns differ from those described to the

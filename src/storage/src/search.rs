@@ -37,7 +37,7 @@ use allowed::{allowed_rows, filter_key};
 pub use parallel::{search_without_helpers, side_by_side};
 use paused::PausedSegment;
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SqlState};
-use quiver_index::{AskedCodes, Effort, Metric, SparseVector, Strategy};
+use quiver_index::{CodedQuery, Effort, Metric, SparseVector, Strategy};
 use serde::{Deserialize, Serialize};
 use source::Source;
 use table::TableSearch;
@@ -216,7 +216,7 @@ struct Search<'a> {
     /// The reads of lists and vectors that stay in a remote store.
     remote: Cell<RemoteReads>,
     /// The query in the form that the codes of unindexed rows need. All parts share it.
-    asked_codes: &'a OnceLock<Option<AskedCodes>>,
+    coded_query: &'a OnceLock<Option<CodedQuery>>,
     /// Memtable rows with sequence numbers below this have been searched through graphs.
     searched_to: u64,
     /// The allowed rows of the shard's parts, as far as they were known before this search began.
@@ -282,7 +282,7 @@ impl Search<'_> {
             Part::Memory(_) => true,
             Part::Segment(sealed) => self.waits_for_index(&sealed.segment),
         };
-        waits && matches!(self.source, Source::Column(_)) && self.asked_codes().is_some()
+        waits && matches!(self.source, Source::Column(_)) && self.coded_query().is_some()
     }
 
     /// The nearest rows of a part, or those of them that are within the bound.

@@ -141,7 +141,7 @@ impl BackupStore {
         let (url, cluster) = (url_of(place)?, format!("{cluster:016x}"));
         let root = Objects::open_to_append(&url, options("root"))?;
         let objects = root.below(&format!("{cluster}/objects"), options("objects"))?;
-        if url.strip_prefix("file://").is_some_and(|folder| disk.has(Path::new(folder))) {
+        if url.strip_prefix("file://").is_some_and(|directory| disk.has(Path::new(directory))) {
             [&root, &objects].into_iter().for_each(|store| store.set_disk(disk.clone()));
         }
         Ok(BackupStore { url: redact_url(&url).into_owned(), cluster, root, objects })

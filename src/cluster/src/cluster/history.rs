@@ -168,7 +168,7 @@ impl History {
             self.replica.objects(),
             &self.replica.config.data_dir,
             self.replica.cluster_id(),
-            self.replica.folder.node,
+            self.replica.directory.node,
         )?;
         self.ledger.get_or_init(|| Mutex::new(ledger));
         self.is_recovering.store(is_recovering, Ordering::Release);

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, ownership};
 use crate::config::ClusterConfig;
 use crate::data::{DataGroup, DataMachine};
-use crate::folder::Folder;
+use crate::data_directory::DataDirectory;
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::nodes::Nodes;
 use crate::oracle::Oracle;
@@ -82,29 +82,31 @@ impl Seat {
 
 impl Cluster {
     /// Opens the object store and the log. No leader is elected yet.
-    pub(crate) async fn open_folder(
+    pub(crate) async fn open_directory(
         mut config: ClusterConfig,
-        folder: Folder,
+        directory: DataDirectory,
         seat: Seat,
     ) -> Result<Arc<Cluster>> {
         let url = match &config.object_store {
             Some(url) => url.clone(),
-            None => local_url(&folder)?,
+            None => local_url(&directory)?,
         };
         let elsewhere = config.object_store.as_deref().and_then(|url| url.strip_prefix("file://"));
         let disk = DiskSpace::open(&config.data_dir, elsewhere.map(Path::new), config.disk_reserve)?;
         fit_to_disk(&mut config, disk.total());
-        let options =
-            ObjectsOptions { cache_bytes_max: config.cache_bytes_max, ..ObjectsOptions::new(folder.cache()) };
+        let options = ObjectsOptions {
+            cache_bytes_max: config.cache_bytes_max,
+            ..ObjectsOptions::new(directory.cache())
+        };
         let objects = Objects::open_async(&url, options).await?;
         objects.set_disk(disk.clone());
         let (store_use, has_history) = (seat.store_use, seat.node.is_none() && config.object_store.is_some());
         // Only tests choose node ids, and they keep their clusters apart themselves.
         if seat.node.is_none() {
-            let (objects, id) = (objects.clone(), NodeId(folder.cluster()));
+            let (objects, id) = (objects.clone(), NodeId(directory.cluster()));
             // A node that joins a cluster with a shared store finds the cluster's mark there.
-            let joins_store = folder.joined.is_some() && config.object_store.is_some();
-            let is_new = folder.groups == 0 && !joins_store;
+            let joins_store = directory.joined.is_some() && config.object_store.is_some();
+            let is_new = directory.groups == 0 && !joins_store;
             let claimed = tokio::task::spawn_blocking(move || match store_use {
                 StoreUse::Claim => ownership::claim(&objects, &url, id, is_new),
                 StoreUse::TakeOver => ownership::take_over(&objects, id),
@@ -115,7 +117,7 @@ impl Cluster {
         }
         let env = StorageEnv::new(objects, config.memory.clone(), config.storage.clone());
         let opening =
-            tokio::task::spawn_blocking(move || Opened::new(config, folder, disk, env, &seat)).await;
+            tokio::task::spawn_blocking(move || Opened::new(config, directory, disk, env, &seat)).await;
         let opened =
             opening.map_err(|panic| Error::internal(format!("could not start the node: {panic}")))??;
         let cluster = Arc::new(Cluster::of(opened));
@@ -149,28 +151,28 @@ fn fit_to_disk(config: &mut ClusterConfig, total: u64) {
     config.storage.memtable_bytes_max = config.storage.memtable_bytes_max.min(memtable_bytes);
 }
 
-pub(crate) fn local_url(folder: &Folder) -> Result<String> {
+pub(crate) fn local_url(directory: &DataDirectory) -> Result<String> {
     let objects =
-        std::path::absolute(folder.objects()).map_err(|cause| Error::io("data directory", cause))?;
+        std::path::absolute(directory.objects()).map_err(|cause| Error::io("data directory", cause))?;
     Ok(format!("file://{}", objects.display()))
 }
 
 impl Opened {
     fn new(
         config: ClusterConfig,
-        mut folder: Folder,
+        mut directory: DataDirectory,
         disk: Arc<DiskSpace>,
         env: Arc<StorageEnv>,
         seat: &Seat,
     ) -> Result<Opened> {
-        let checkpoints = Arc::new(FileCheckpoints::open(folder.checkpoints(), Arc::new(DiskFs))?);
-        let node = seat.node.unwrap_or(folder.node);
+        let checkpoints = Arc::new(FileCheckpoints::open(directory.checkpoints(), Arc::new(DiskFs))?);
+        let node = seat.node.unwrap_or(directory.node);
         let mut raft_config = RaftConfig {
             log_bytes_max: config.log_bytes_max,
             max_entry_bytes: config.row_bytes_max + ENTRY_HEAD_BYTES,
             is_archived: config.archive.is_some(),
             disk: Some(disk.clone()),
-            ..RaftConfig::new(node, folder.raft())
+            ..RaftConfig::new(node, directory.raft())
         };
         raft_config.log_file_bytes = raft_config.log_file_bytes.min(disk.total() / SMALL_DISK_FILES);
         raft_config.cache_bytes = raft_config.cache_bytes.min(config.memory.limit_bytes() / LOG_CACHE_SHARE);
@@ -185,25 +187,25 @@ impl Opened {
         let oracle = Arc::new(Oracle::default());
         let meta = MetaGroup::new(oracle.clone());
         let groups =
-            if folder.groups == 0 { u64::from(config.data_groups.max(1)) + 1 } else { folder.groups };
-        open_group(&raft, &folder, seat, GroupId::META, MetaMachine::new(meta.clone()))?;
+            if directory.groups == 0 { u64::from(config.data_groups.max(1)) + 1 } else { directory.groups };
+        open_group(&raft, &directory, seat, GroupId::META, MetaMachine::new(meta.clone()))?;
         let mut data = BTreeMap::new();
         for id in (1..groups).map(GroupId) {
             let group = DataGroup::new(id, env.clone(), oracle.clone());
-            open_group(&raft, &folder, seat, id, DataMachine::new(group.clone()))?;
+            open_group(&raft, &directory, seat, id, DataMachine::new(group.clone()))?;
             data.insert(id, group);
         }
-        if folder.groups == 0 {
-            folder.set_groups(groups)?;
+        if directory.groups == 0 {
+            directory.set_groups(groups)?;
         }
-        Ok(Opened { config, folder, disk, raft, oracle, meta, data, nodes: seat.nodes.clone() })
+        Ok(Opened { config, directory, disk, raft, oracle, meta, data, nodes: seat.nodes.clone() })
     }
 }
 
 /// Opens a group of the log, or creates it if the data directory is new.
 fn open_group(
     raft: &RaftNode,
-    folder: &Folder,
+    directory: &DataDirectory,
     seat: &Seat,
     id: GroupId,
     machine: Box<dyn StateMachine>,
@@ -212,14 +214,14 @@ fn open_group(
     if raft.stored_groups().contains(&id) {
         return raft.open_group(id, machine);
     }
-    if folder.groups != 0 {
+    if directory.groups != 0 {
         return Err(Error::corrupt(format!(
             "group {id} is missing in the log \"{}\"",
-            folder.raft().display()
+            directory.raft().display()
         )));
     }
     match &seat.first_start {
-        FirstStart::Alone if folder.joined.is_some() => {
+        FirstStart::Alone if directory.joined.is_some() => {
             let message = "this node was stopped before it finished joining a cluster";
             Err(Error::new(SqlState::CONFIG_FILE_ERROR, message)
                 .with_hint("Start it with --join, or with an empty data directory."))

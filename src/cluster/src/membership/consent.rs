@@ -4,7 +4,7 @@
 use super::floors::{Floors, has_reached, set_floors};
 use crate::Cluster;
 use crate::nodes::Nodes;
-use crate::nodes::ask::{Answer, Question, ask};
+use crate::nodes::ask::{Answer, NodeRequest, ask};
 use crate::replica::Replica;
 use futures::stream::{FuturesUnordered, StreamExt};
 use quiver_base::{GroupId, NodeId, Result, SqlState};
@@ -151,7 +151,7 @@ impl Nodes {
         let addresses = self.other_addresses();
         let ask_after = |pause, address| async move {
             tokio::time::sleep(pause).await;
-            (address, ask(&self.endpoint, address, &Question::Who).await)
+            (address, ask(&self.endpoint, address, &NodeRequest::Who).await)
         };
         let mut answers: FuturesUnordered<_> =
             addresses.iter().map(|address| ask_after(Duration::ZERO, address)).collect();

@@ -5,7 +5,7 @@
 //! then sends its bytes. The receiver of a `PutObject` responds with one byte once the object is durable.
 
 use crate::Cluster;
-use crate::nodes::ask::{Answer, Question, ask_on};
+use crate::nodes::ask::{Answer, NodeRequest, ask_on};
 use crate::nodes::{Nodes, Purpose};
 use futures::stream::{FuturesUnordered, StreamExt};
 use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
@@ -67,7 +67,7 @@ impl NodeCopies {
         let mut stream = self.nodes.call(node, Purpose::Ask, Vec::new()).await?;
         let mut kept = Vec::with_capacity(objects.len());
         for some in objects.chunks(NAMES_MAX) {
-            let Ok(answer) = ask_on(&mut stream, &Question::Kept(some.to_vec())).await else {
+            let Ok(answer) = ask_on(&mut stream, &NodeRequest::Kept(some.to_vec())).await else {
                 // A release that does not know this request is asked for each whole object instead.
                 let offers = some.iter().map(|object| self.offer(node, object));
                 let offers = futures::future::try_join_all(offers).await?;
@@ -255,7 +255,7 @@ impl Nodes {
         let leader = self.leader.borrow().filter(|leader| *leader != self.node);
         let leader = leader.ok_or_else(|| unknown("no other node is the leader of the cluster"))?;
         let mut stream = self.call(leader, Purpose::Ask, Vec::new()).await?;
-        match ask_on(&mut stream, &Question::Unneeded(paths)).await? {
+        match ask_on(&mut stream, &NodeRequest::Unneeded(paths)).await? {
             Answer::Unneeded(paths) => Ok(paths),
             _ => Err(unknown("the contacted node is not the leader of the cluster")),
         }

@@ -4,7 +4,7 @@
 //! down for all nodes, the leader stays, because it still answers reads and a successor could not begin to serve.
 
 use crate::Cluster;
-use crate::nodes::ask::{Answer, Question, ask_on};
+use crate::nodes::ask::{Answer, NodeRequest, ask_on};
 use crate::nodes::{Nodes, Purpose};
 use futures::stream::{FuturesUnordered, StreamExt};
 use quiver_base::{GroupId, ReplicaId};
@@ -66,7 +66,7 @@ async fn voter_that_writes(nodes: &Nodes, status: &Status) -> Option<ReplicaId> 
         .filter(|it| status.voters.contains(&it.replica) && nodes.missing_objects_of(it.node).is_some())
         .map(|voter| async move {
             let mut stream = nodes.call(voter.node, Purpose::Ask, Vec::new()).await.ok()?;
-            let answer = ask_on(&mut stream, &Question::TestStore).await;
+            let answer = ask_on(&mut stream, &NodeRequest::TestStore).await;
             matches!(answer, Ok(Answer::Done)).then_some(voter.replica)
         })
         .collect();

@@ -6,7 +6,7 @@
 
 use crate::Cluster;
 use crate::nodes::Nodes;
-use crate::nodes::ask::{Answer, Question, ReplicaLog, ask};
+use crate::nodes::ask::{Answer, NodeRequest, ReplicaLog, ask};
 use crate::replica::Replica;
 use futures::stream::{FuturesUnordered, StreamExt};
 use quiver_base::{Error, GroupId, Result, SqlState};
@@ -38,7 +38,7 @@ pub(super) fn has_reached(replica: &Replica, floors: &Floors) -> bool {
 pub(super) async fn set_floors(cluster: &Cluster, nodes: &Nodes) -> Result<Option<Floors>> {
     let (raft, addresses) = (cluster.replica.proposer.raft()?, nodes.other_addresses());
     let mut logs = Vec::new();
-    ask_all(&nodes.endpoint, &addresses, &Question::Logs, |answer| {
+    ask_all(&nodes.endpoint, &addresses, &NodeRequest::Logs, |answer| {
         if let Answer::Logs(more) = answer {
             logs.extend(more);
         }
@@ -90,7 +90,7 @@ fn floor_of(own: &ReplicaLog, others: &[ReplicaLog]) -> Option<LogEnd> {
 /// Whether a node at one of these addresses is the leader, as confirmed by a quorum.
 pub(super) async fn has_leader(endpoint: &Endpoint, addresses: &BTreeSet<String>) -> bool {
     // Earlier releases know this request too, and only a leader that has asked a quorum answers it.
-    let request = Question::Unneeded(Vec::new());
+    let request = NodeRequest::Unneeded(Vec::new());
     ask_all(endpoint, addresses, &request, |answer| matches!(answer, Answer::Unneeded(_))).await
 }
 
@@ -99,7 +99,7 @@ pub(super) async fn has_leader(endpoint: &Endpoint, addresses: &BTreeSet<String>
 async fn ask_all(
     endpoint: &Endpoint,
     addresses: &BTreeSet<String>,
-    request: &Question,
+    request: &NodeRequest,
     mut is_enough: impl FnMut(Answer) -> bool,
 ) -> bool {
     let mut answers: FuturesUnordered<_> =

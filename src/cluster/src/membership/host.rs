@@ -5,7 +5,7 @@ use super::floors::replica_logs;
 use super::keeper::SILENCE_MAX;
 use crate::Cluster;
 use crate::bypass::Bypass;
-use crate::nodes::ask::{Answer, Question, read, write};
+use crate::nodes::ask::{Answer, NodeRequest, read, write};
 use crate::nodes::{Nodes, PassedSession, Purpose, wire};
 use crate::workers::Workers;
 use futures::future::BoxFuture;
@@ -51,10 +51,10 @@ impl NodeHost {
         standing.hear(hello)
     }
 
-    async fn answer(&self, hello: &Hello, question: Question) -> Answer {
+    async fn answer(&self, hello: &Hello, request: NodeRequest) -> Answer {
         // This is answered even while the log is being read, because a node that starts at the same time needs this one's
         // consent.
-        if matches!(question, Question::Who) && self.nodes.endpoint.cluster() != 0 {
+        if matches!(request, NodeRequest::Who) && self.nodes.endpoint.cluster() != 0 {
             return Answer::I(self.nodes.node);
         }
         let Ok(cluster) = self.cluster() else {
@@ -64,14 +64,14 @@ impl NodeHost {
                 Answer::AskLeader(None)
             };
         };
-        match question {
-            Question::Join { node, address, release, store, instead_of } => {
+        match request {
+            NodeRequest::Join { node, address, release, store, instead_of } => {
                 cluster.membership.admit(&self.nodes, node, address, release, store, instead_of).await
             }
-            Question::Report(_) if cluster.membership.has_left(hello.node) => {
+            NodeRequest::Report(_) if cluster.membership.has_left(hello.node) => {
                 Answer::Never(format!("node {} was removed from the cluster", hello.address))
             }
-            Question::Report(mut report) => {
+            NodeRequest::Report(mut report) => {
                 self.nodes.compare_clocks(hello, report.clock);
                 for (oid, scans) in
                     std::mem::take(&mut report.scans).into_iter().filter(|(_, scans)| *scans > 0)
@@ -94,27 +94,27 @@ impl NodeHost {
                 reports.insert(hello.node, (Instant::now(), report));
                 Answer::Done
             }
-            Question::Who => Answer::I(self.nodes.node),
-            Question::Logs => replica_logs(&cluster.replica),
-            Question::TestStore => match cluster.bucket.test_write().await {
+            NodeRequest::Who => Answer::I(self.nodes.node),
+            NodeRequest::Logs => replica_logs(&cluster.replica),
+            NodeRequest::TestStore => match cluster.bucket.test_write().await {
                 Some(true) => Answer::Done,
                 _ => Answer::Never("this node cannot write to the object store".to_owned()),
             },
-            Question::Kept(objects) => copies::kept(cluster.replica.objects(), objects).await,
-            Question::Unneeded(paths) => cluster.maintenance().unneeded_among(paths).await,
-            Question::AmINeeded if cluster.leadership.is_serving() => {
+            NodeRequest::Kept(objects) => copies::kept(cluster.replica.objects(), objects).await,
+            NodeRequest::Unneeded(paths) => cluster.maintenance().unneeded_among(paths).await,
+            NodeRequest::AmINeeded if cluster.leadership.is_serving() => {
                 Answer::Needed(cluster.membership.why_needed(hello.node))
             }
-            Question::AmINeeded => Answer::AskLeader(None),
-            Question::Sessions(request) => cluster.router.answer_about_sessions(&request),
-            Question::Cut(group, wants_lease) => {
+            NodeRequest::AmINeeded => Answer::AskLeader(None),
+            NodeRequest::Sessions(request) => cluster.router.answer_about_sessions(&request),
+            NodeRequest::Cut(group, wants_lease) => {
                 cluster.read_snapshots.serve_follower(hello.node, group, wants_lease).await
             }
-            Question::GiveUpReadLeases => {
+            NodeRequest::GiveUpReadLeases => {
                 cluster.read_snapshots.give_up_read_leases();
                 Answer::I(self.nodes.node)
             }
-            Question::Drain(is_on) => {
+            NodeRequest::Drain(is_on) => {
                 self.nodes.is_draining.store(is_on, Ordering::Release);
                 if is_on {
                     cluster.membership.hand_over().await;
@@ -128,12 +128,12 @@ impl NodeHost {
 impl Host for NodeHost {
     fn admit(&self, hello: &Hello) -> Result<()> {
         let (own, endpoint) = (self.nodes.endpoint.cluster(), &self.nodes.endpoint);
-        let is_question = hello.purpose == Purpose::Ask as u8;
+        let is_request = hello.purpose == Purpose::Ask as u8;
         if own == 0 || hello.cluster == 0 {
             let not_yet = || {
                 Error::new(SqlState::CANNOT_CONNECT_NOW, "one of the two nodes has not joined a cluster yet")
             };
-            return if is_question { Ok(()) } else { Err(not_yet()) };
+            return if is_request { Ok(()) } else { Err(not_yet()) };
         }
         if hello.cluster != own {
             let message =
@@ -191,9 +191,9 @@ impl Host for NodeHost {
                     purpose if purpose == Purpose::Ask as u8 => {
                         let (mut stream, mut reported_at) = (BufReader::new(stream), None);
                         let asked = async {
-                            while let Some(question) = read(&mut stream).await? {
-                                let is_report = matches!(question, Question::Report(_));
-                                let answer = self.answer(&hello, question).await;
+                            while let Some(request) = read(&mut stream).await? {
+                                let is_report = matches!(request, NodeRequest::Report(_));
+                                let answer = self.answer(&hello, request).await;
                                 if is_report {
                                     reported_at = self.nodes.reported_at(hello.node);
                                 }

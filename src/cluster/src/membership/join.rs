@@ -1,7 +1,7 @@
 //! Finds the cluster for a new data directory. The node joins an existing cluster, or founds a new one.
 
 use crate::cluster::ownership;
-use crate::nodes::ask::{Answer, Question, ask};
+use crate::nodes::ask::{Answer, NodeRequest, ask};
 use quiver_base::{Error, NodeId, ReplicaId, Result, SqlState};
 use quiver_rpc::Endpoint;
 use std::path::PathBuf;
@@ -55,7 +55,7 @@ impl Newcomer<'_> {
         let mut owner = self.store_owner().await?;
         let (mut rounds, mut rounds_in_use) = (0, 0);
         loop {
-            let question = Question::Join {
+            let request = NodeRequest::Join {
                 node: self.node,
                 address: own.to_owned(),
                 release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -64,7 +64,7 @@ impl Newcomer<'_> {
             };
             let (mut without, mut last, mut in_use) = (0, String::new(), None);
             for other in &others {
-                match ask_leader(self.endpoint, other, &question).await {
+                match ask_leader(self.endpoint, other, &request).await {
                     Ok(Answer::Joined { cluster: id, replica, groups }) => {
                         return Ok(Found::Cluster { id, replica, groups });
                     }
@@ -115,9 +115,9 @@ impl Newcomer<'_> {
 }
 
 /// Sends a request to a node, and then to the leader if that node redirects to it.
-async fn ask_leader(endpoint: &Endpoint, address: &str, question: &Question) -> Result<Answer> {
-    match ask(endpoint, address, question).await? {
-        Answer::AskLeader(Some(leader)) => ask(endpoint, &leader, question).await,
+async fn ask_leader(endpoint: &Endpoint, address: &str, request: &NodeRequest) -> Result<Answer> {
+    match ask(endpoint, address, request).await? {
+        Answer::AskLeader(Some(leader)) => ask(endpoint, &leader, request).await,
         answer => Ok(answer),
     }
 }

@@ -4,7 +4,7 @@
 use crate::Cluster;
 use crate::cluster::open::{FIRST_REPLICA, Seat, StoreUse};
 use crate::config::ClusterConfig;
-use crate::folder::{Folder, Joined};
+use crate::data_directory::{DataDirectory, Joined};
 use crate::threads::blocking;
 use quiver_base::{Error, NodeId, Result, SqlState};
 use quiver_raft::{DiskFs, Incarnations};
@@ -18,15 +18,16 @@ pub async fn refuse_lossy_recovery(config: &ClusterConfig) -> Result<()> {
     if config.object_store.is_none() {
         return Ok(());
     }
-    let folder = open_filled(config)?;
-    let rehearsal = folder.copy_for_rehearsal()?;
+    let directory = open_filled(config)?;
+    let rehearsal = directory.copy_for_rehearsal()?;
     let trial = ClusterConfig {
         data_dir: rehearsal.path().to_owned(),
         archive: None,
         disk_reserve: Some(0),
         ..config.clone()
     };
-    let cluster = lead_without_others(trial, Folder::open(rehearsal.path())?, StoreUse::Inspect).await?;
+    let cluster =
+        lead_without_others(trial, DataDirectory::open(rehearsal.path())?, StoreUse::Inspect).await?;
     let inspected = cluster.clone();
     let loss = blocking(move || inspected.history.loss_by_taking_store_over()).await;
     cluster.shutdown().await?;
@@ -47,14 +48,14 @@ pub async fn refuse_lossy_recovery(config: &ClusterConfig) -> Result<()> {
 /// whose contents are lost unless they are copied from another node's directory. Objects in the store that the directory does not
 /// know are kept.
 pub async fn recover_as_single_node(config: ClusterConfig) -> Result<Vec<String>> {
-    let mut folder = open_filled(&config)?;
-    let replica = folder.joined.map_or(FIRST_REPLICA, |joined| joined.replica);
+    let mut directory = open_filled(&config)?;
+    let replica = directory.joined.map_or(FIRST_REPLICA, |joined| joined.replica);
     // A new cluster id keeps the other nodes from rejoining.
     let cluster = uuid::Uuid::new_v4().as_u64_pair().0.max(1);
-    folder.set_joined(Joined { cluster, replica })?;
-    Incarnations::forget(&DiskFs, &folder.raft())?;
-    let own = folder.node;
-    let cluster = lead_without_others(config, folder, StoreUse::TakeOver).await?;
+    directory.set_joined(Joined { cluster, replica })?;
+    Incarnations::forget(&DiskFs, &directory.raft())?;
+    let own = directory.node;
+    let cluster = lead_without_others(config, directory, StoreUse::TakeOver).await?;
     let members = cluster.replica.meta.view().members;
     let others: Vec<NodeId> = members.present().map(|(node, _)| node).filter(|node| *node != own).collect();
     for node in others {
@@ -68,11 +69,11 @@ pub async fn recover_as_single_node(config: ClusterConfig) -> Result<Vec<String>
 
 async fn lead_without_others(
     config: ClusterConfig,
-    folder: Folder,
+    directory: DataDirectory,
     store_use: StoreUse,
 ) -> Result<Arc<Cluster>> {
     let seat = Seat { tune: |raft| raft.alone = true, store_use, ..Seat::alone() };
-    let cluster = Cluster::open_folder(config, folder, seat).await?;
+    let cluster = Cluster::open_directory(config, directory, seat).await?;
     cluster.election().lead().await?;
     Ok(cluster)
 }
@@ -100,15 +101,15 @@ fn gather_objects(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(missing)
 }
 
-fn open_filled(config: &ClusterConfig) -> Result<Folder> {
+fn open_filled(config: &ClusterConfig) -> Result<DataDirectory> {
     if !config.data_dir.exists() {
         let message = format!("data directory \"{}\" does not exist", config.data_dir.display());
         return Err(Error::new(SqlState::UNDEFINED_FILE, message));
     }
-    let folder = Folder::open(&config.data_dir)?;
-    if folder.groups == 0 {
+    let directory = DataDirectory::open(&config.data_dir)?;
+    if directory.groups == 0 {
         let message = format!("data directory \"{}\" was never initialized", config.data_dir.display());
         return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
-    Ok(folder)
+    Ok(directory)
 }

@@ -3,7 +3,7 @@
 
 use super::Membership;
 use super::status::LAG_MAX;
-use crate::nodes::ask::{Answer, Question, ask_on};
+use crate::nodes::ask::{Answer, NodeRequest, ask_on};
 use crate::nodes::{Nodes, Purpose};
 use quiver_base::{Error, GroupId, NodeId, ReplicaId, Result, SqlState};
 use quiver_raft::Status;
@@ -89,7 +89,7 @@ impl Nodes {
         let leader = *self.leader.borrow();
         let leader = leader.ok_or_else(|| unknown("the cluster has no leader"))?;
         let mut stream = self.call(leader, Purpose::Ask, Vec::new()).await?;
-        match ask_on(&mut stream, &Question::AmINeeded).await? {
+        match ask_on(&mut stream, &NodeRequest::AmINeeded).await? {
             Answer::Needed(reason) => Ok(reason),
             _ => Err(unknown("the contacted node is not the leader of the cluster")),
         }

@@ -6,7 +6,7 @@ use crate::backup::{OpenedBackup, Wanted};
 use crate::cluster::open::local_url;
 use crate::cluster::ownership::owner_of;
 use crate::config::ClusterConfig;
-use crate::folder::{Folder, Joined, RESTORING};
+use crate::data_directory::{DataDirectory, Joined, RESTORING};
 use quiver_base::{Error, Result, SqlState};
 use quiver_raft::{DiskFs, FileCheckpoints, RaftConfig, RaftFs, write_node};
 use quiver_storage::{ObjectRef, Objects};
@@ -92,10 +92,10 @@ fn write(
     let scratch = config.data_dir.join("backup");
     let mut opened = OpenedBackup::open(place, wanted, &scratch, 0, config.memory.clone())?;
     let expiring_tables = opened.settle_expiry(wanted.suspends_expiry)?;
-    let mut folder = Folder::make(&config.data_dir, opened.backup.node)?;
+    let mut directory = DataDirectory::make(&config.data_dir, opened.backup.node)?;
     let url = match &config.object_store {
         Some(url) => url.clone(),
-        None => local_url(&folder)?,
+        None => local_url(&directory)?,
     };
     let named: BTreeMap<String, ObjectRef> =
         opened.objects().into_iter().map(|object| (object.path.clone(), object)).collect();
@@ -105,7 +105,7 @@ fn write(
         note(done.fetch_add(bytes, Ordering::Relaxed) + bytes, total);
         Ok(())
     };
-    let objects = Objects::open_with(&url, quiver_storage::objects::ObjectsOptions::new(folder.cache()))?;
+    let objects = Objects::open_with(&url, quiver_storage::objects::ObjectsOptions::new(directory.cache()))?;
     let listed: Vec<ObjectRef> = named.values().cloned().collect();
     opened
         .place
@@ -113,7 +113,7 @@ fn write(
         .copy_to(&listed, &objects, &count, &|_, error| Err(error))
         .map_err(|error| error.context(format!("backup {}", opened.backup.id)))?;
     let fs: Arc<dyn RaftFs> = Arc::new(DiskFs);
-    let checkpoints = FileCheckpoints::open(folder.checkpoints(), fs.clone())?;
+    let checkpoints = FileCheckpoints::open(directory.checkpoints(), fs.clone())?;
     let report = RestoreReport {
         backup: opened.backup.id.clone(),
         at: opened.at,
@@ -123,14 +123,14 @@ fn write(
         expiring_tables,
     };
     let (replica, groups) = (opened.backup.replica, opened.groups.len() as u64);
-    let raft = RaftConfig::new(folder.node, folder.raft());
+    let raft = RaftConfig::new(directory.node, directory.raft());
     write_node(&raft, &fs, &checkpoints, replica, opened.groups.into_values().collect())?;
     if scratch.exists() {
         std::fs::remove_dir_all(&scratch).map_err(|cause| Error::io(scratch.display(), cause))?;
     }
-    folder.joined = Some(Joined { cluster: folder.node.0, replica });
-    folder.set_groups(groups)?;
-    folder.unlock();
+    directory.joined = Some(Joined { cluster: directory.node.0, replica });
+    directory.set_groups(groups)?;
+    directory.unlock();
     Ok(report)
 }
 

@@ -13,7 +13,7 @@ use crate::cluster::leadership::election::Election;
 use crate::cluster::maintenance::Scheduler;
 use crate::cluster::open::{FirstStart, Seat};
 use crate::config::ClusterConfig;
-use crate::folder::{Folder, Joined, new_node};
+use crate::data_directory::{DataDirectory, Joined, new_node};
 use crate::nodes::wire::NodeWire;
 use crate::nodes::{Nodes, NodesConfig, Purpose, Standing, Threads};
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -34,8 +34,8 @@ impl Cluster {
         config: ClusterConfig,
         others: NodesConfig,
     ) -> Result<Arc<Cluster>> {
-        let mut folder = Folder::open(&config.data_dir)?;
-        let (threads, node) = (Threads::start()?, folder.node);
+        let mut directory = DataDirectory::open(&config.data_dir)?;
+        let (threads, node) = (Threads::start()?, directory.node);
         let rpc = others.rpc.clone();
         let bound = threads.1.spawn(async move { Endpoint::bind(&rpc, node).await }).await;
         let bound = bound.map_err(|panic| Error::internal(format!("listening: {panic}")))?;
@@ -51,45 +51,45 @@ impl Cluster {
                     "RPC: cannot listen on the --rpc address, so this node runs alone and no other node \
                      can join it; correct --rpc or the certificates to form a cluster"
                 );
-                return Cluster::open_alone(config, folder).await;
+                return Cluster::open_alone(config, directory).await;
             }
             bound => bound?,
         };
-        let mut standing = Standing::begin(&folder, &endpoint)?;
+        let mut standing = Standing::begin(&directory, &endpoint)?;
         let mut found = None;
-        if folder.groups > 0 && must_learn_anew(&endpoint, &standing, &others.join).await {
-            found = Some(learn_anew(&config, &mut folder, &endpoint, &standing, &others.join).await?);
-            standing = Standing::begin(&folder, &endpoint)?;
+        if directory.groups > 0 && must_learn_anew(&endpoint, &standing, &others.join).await {
+            found = Some(learn_anew(&config, &mut directory, &endpoint, &standing, &others.join).await?);
+            standing = Standing::begin(&directory, &endpoint)?;
         }
-        let nodes = Nodes::new(folder.node, endpoint.clone(), standing, threads, others.join.clone());
+        let nodes = Nodes::new(directory.node, endpoint.clone(), standing, threads, others.join.clone());
         let host = Arc::new(NodeHost { nodes: nodes.clone(), cluster: RwLock::new(Weak::new()) });
-        if folder.groups > 0 {
-            endpoint.set_cluster(folder.cluster());
+        if directory.groups > 0 {
+            endpoint.set_cluster(directory.cluster());
         }
         nodes.listen(endpoint.listen(listener, host.clone()));
-        open_node(config, folder, &nodes, &host, found).await
+        open_node(config, directory, &nodes, &host, found).await
     }
 }
 
 /// Opens a node whose RPC server is already listening. `found` is its cluster, if it has just joined one.
 async fn open_node(
     config: ClusterConfig,
-    folder: Folder,
+    directory: DataDirectory,
     nodes: &Arc<Nodes>,
     host: &NodeHost,
     found: Option<Found>,
 ) -> Result<Arc<Cluster>> {
-    let (mut config, mut folder, endpoint) = (config, folder, &nodes.endpoint);
+    let (mut config, mut directory, endpoint) = (config, directory, &nodes.endpoint);
     let mut first_start = FirstStart::Alone;
-    if folder.groups == 0 && (found.is_some() || !nodes.join.is_empty()) {
+    if directory.groups == 0 && (found.is_some() || !nodes.join.is_empty()) {
         let found = match found {
             Some(found) => found,
-            None => newcomer(&config, endpoint, folder.node, &nodes.join).find_cluster().await?,
+            None => newcomer(&config, endpoint, directory.node, &nodes.join).find_cluster().await?,
         };
         match found {
             Found::Nothing => {}
             Found::Cluster { id, replica, groups } => {
-                folder.set_joined(Joined { cluster: id, replica })?;
+                directory.set_joined(Joined { cluster: id, replica })?;
                 config.data_groups = u16::try_from(groups - 1).unwrap_or(u16::MAX);
                 first_start = FirstStart::Join(replica);
             }
@@ -101,10 +101,10 @@ async fn open_node(
             }
         })?;
     }
-    endpoint.set_cluster(folder.cluster());
+    endpoint.set_cluster(directory.cluster());
     let wire = NodeWire::new(nodes.clone());
     let seat = Seat { wire: Arc::new(wire), first_start, nodes: Some(nodes.clone()), ..Seat::alone() };
-    let cluster = Cluster::open_folder(config, folder, seat).await?;
+    let cluster = Cluster::open_directory(config, directory, seat).await?;
     if cluster.replica.config.object_store.is_none() {
         let copies = copies::NodeCopies { cluster: Arc::downgrade(&cluster), nodes: nodes.clone() };
         cluster.replica.objects().set_copies(Arc::new(copies));
@@ -180,13 +180,13 @@ async fn must_learn_anew(endpoint: &Endpoint, standing: &Standing, join: &[Strin
 /// older copy. The directory is left unchanged until a leader admits the node.
 async fn learn_anew(
     config: &ClusterConfig,
-    folder: &mut Folder,
+    directory: &mut DataDirectory,
     endpoint: &Endpoint,
     standing: &Standing,
     join: &[String],
 ) -> Result<Found> {
     tracing::error!(
-        folder = %config.data_dir.display(),
+        directory = %config.data_dir.display(),
         "cluster membership: this data directory is an outdated copy and may lack votes and log entries \
          that the node acknowledged; the node will copy the data from the other nodes once they have a \
          leader. If they cannot elect one, stop all nodes, run \"quiver recover\" on the newest data \
@@ -195,10 +195,11 @@ async fn learn_anew(
     let addresses: Vec<String> = join.iter().cloned().chain(standing.addresses()).collect();
     let node = new_node();
     endpoint.begin_anew(node);
-    let newcomer = Newcomer { instead_of: Some(folder.node), ..newcomer(config, endpoint, node, &addresses) };
+    let newcomer =
+        Newcomer { instead_of: Some(directory.node), ..newcomer(config, endpoint, node, &addresses) };
     let found = newcomer.find_cluster().await?;
     if let Found::Cluster { id, replica, .. } = found {
-        folder.begin_anew(node, Joined { cluster: id, replica })?;
+        directory.begin_anew(node, Joined { cluster: id, replica })?;
     }
     Ok(found)
 }

@@ -4,7 +4,7 @@ use super::Membership;
 use super::keeper::SILENCE_MAX;
 use crate::Cluster;
 use crate::meta::Member;
-use crate::nodes::ask::{Answer, Question, Report, ask, ask_on};
+use crate::nodes::ask::{Answer, NodeRequest, Report, ask, ask_on};
 use crate::nodes::clock_offset::clock_ms;
 use crate::nodes::{Nodes, Purpose};
 use crate::workers::{Link, WorkerRole};
@@ -122,7 +122,7 @@ pub(super) async fn report_to_leader(
     let missing_objects = report.missing_objects.max(report.is_streaming.into());
     let report =
         Report { scans: cluster.usage().take_scans(), clock: Some(clock_ms()), missing_objects, ..report };
-    match ask_on(stream, &Question::Report(report)).await? {
+    match ask_on(stream, &NodeRequest::Report(report)).await? {
         Answer::Never(why) => {
             nodes.note_refusal(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));
         }
@@ -263,7 +263,7 @@ pub(super) async fn look_for_nodes(nodes: &Nodes) {
     let others = nodes.join.iter().filter(|address| *address != nodes.endpoint.address());
     futures::future::join_all(others.map(|address| async move {
         // The request also tells the other node this node's address.
-        match ask(&nodes.endpoint, address, &Question::Who).await {
+        match ask(&nodes.endpoint, address, &NodeRequest::Who).await {
             Ok(Answer::I(node)) => nodes.book.learn(node, address),
             Ok(_) => {}
             Err(error) => nodes.note_refusal(&error),

@@ -1,7 +1,7 @@
 //! Transfers the leadership to another node: on request, when a node is drained, and before it stops.
 
 use super::Membership;
-use crate::nodes::ask::{Answer, Question, ask_on};
+use crate::nodes::ask::{Answer, NodeRequest, ask_on};
 use crate::nodes::{Nodes, Purpose};
 use quiver_base::{Error, GroupId, ReplicaId, Result, SqlState};
 use quiver_raft::Status;
@@ -111,7 +111,7 @@ impl Membership {
             };
         }
         let mut stream = nodes.call(node, Purpose::Ask, Vec::new()).await?;
-        match ask_on(&mut stream, &Question::Drain(is_on)).await? {
+        match ask_on(&mut stream, &NodeRequest::Drain(is_on)).await? {
             Answer::Done => {
                 // The node's next report says so too, but the next statement may come sooner.
                 if let Some((_, report)) = nodes.reports.lock().get_mut(&node) {

@@ -17,7 +17,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(12);
 
 /// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Question {
+pub(crate) enum NodeRequest {
     /// Asks to join the cluster.
     Join {
         node: NodeId,
@@ -142,18 +142,18 @@ pub(crate) enum Answer {
 }
 
 /// Sends one request on a new connection.
-pub(crate) async fn ask(endpoint: &Endpoint, address: &str, question: &Question) -> Result<Answer> {
+pub(crate) async fn ask(endpoint: &Endpoint, address: &str, request: &NodeRequest) -> Result<Answer> {
     let mut stream = endpoint.call(address, Purpose::Ask as u8, Vec::new()).await?;
-    ask_on(&mut stream, question).await
+    ask_on(&mut stream, request).await
 }
 
 /// Sends a request on a connection that can be reused afterwards.
 pub(crate) async fn ask_on(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    question: &Question,
+    request: &NodeRequest,
 ) -> Result<Answer> {
     let asked = async {
-        write(stream, question).await?;
+        write(stream, request).await?;
         read(stream).await?.ok_or_else(|| lost("the peer closed it"))
     };
     tokio::time::timeout(ANSWER_MAX, asked).await.unwrap_or_else(|_| Err(lost("the request timed out")))

@@ -1,7 +1,7 @@
 //! Tracks whether this node and the others may participate in the cluster. A data directory that was restored from an older copy
 //! must not vote. The rules are those of [`Incarnations`].
 
-use crate::folder::{Folder, stamp};
+use crate::data_directory::{DataDirectory, stamp};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{Error, NodeId, Result, SqlState};
 use quiver_raft::{DiskFs, Incarnation, Incarnations};
@@ -32,15 +32,15 @@ impl std::fmt::Debug for Standing {
 
 impl Standing {
     /// Begins a new incarnation of the node with this data directory, and makes the endpoint announce it.
-    pub(crate) fn begin(folder: &Folder, endpoint: &Endpoint) -> Result<Standing> {
+    pub(crate) fn begin(directory: &DataDirectory, endpoint: &Endpoint) -> Result<Standing> {
         let token = uuid::Uuid::new_v4().as_u64_pair().0;
-        let is_put_back = stamp::is_put_back(&folder.raft());
+        let is_put_back = stamp::is_put_back(&directory.raft());
         let begin =
-            || Incarnations::begin(Arc::new(DiskFs), &folder.raft(), folder.made(), is_put_back, token);
+            || Incarnations::begin(Arc::new(DiskFs), &directory.raft(), directory.made(), is_put_back, token);
         let incarnations = match begin() {
             // A start may use the space that is reserved for the log. The log reserves it again once there is room.
             Err(error) if error.state() == SqlState::DISK_FULL => {
-                folder.give_up_reserve()?;
+                directory.give_up_reserve()?;
                 begin()?
             }
             begun => begun?,
@@ -49,7 +49,7 @@ impl Standing {
             last: RwLock::new(incarnations.tokens().collect()),
             incarnations: Mutex::new(incarnations),
             takes_part: AtomicBool::new(false),
-            stamped: Mutex::new(Some(folder.raft())),
+            stamped: Mutex::new(Some(directory.raft())),
             failure: Mutex::default(),
         };
         standing.tell(endpoint);

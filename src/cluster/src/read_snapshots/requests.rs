@@ -5,7 +5,7 @@ use super::ReadSnapshots;
 use super::known::KnownCut;
 use crate::data::DataGroup;
 use crate::nodes::Purpose;
-use crate::nodes::ask::{Answer, Question, ask_on};
+use crate::nodes::ask::{Answer, NodeRequest, ask_on};
 use crate::pause::BootTime;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -30,7 +30,7 @@ pub(super) struct Requests {
 
 impl std::fmt::Debug for Requests {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Questions").finish_non_exhaustive()
+        f.debug_struct("Requests").finish_non_exhaustive()
     }
 }
 
@@ -73,7 +73,7 @@ impl ReadSnapshots {
         // A statement that arrives from here on waits for the next request.
         let sent = queue.waiting.lock().take();
         #[cfg(test)]
-        if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
+        if crate::planted::has(crate::planted::Bug::JoinsSentRequest) {
             queue.waiting.lock().clone_from(&sent);
         }
         // This future must not hold a handle to itself, or it would keep the connection locked after its last waiter has gone.
@@ -85,7 +85,7 @@ impl ReadSnapshots {
         let answer = snapshots.send_request(&mut line, group.id, wants_lease).await;
         *queue.answered_at.lock() = Some(BootTime::now());
         #[cfg(test)]
-        if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
+        if crate::planted::has(crate::planted::Bug::JoinsSentRequest) {
             queue.waiting.lock().take();
         }
         #[cfg(test)]
@@ -124,7 +124,7 @@ impl ReadSnapshots {
                     Err(_) => return Ok(None),
                 },
             };
-            match ask_on(&mut stream, &Question::Cut(group, wants_lease)).await {
+            match ask_on(&mut stream, &NodeRequest::Cut(group, wants_lease)).await {
                 Ok(answer) => Ok(Some((answer, stream))),
                 // A leader of an earlier release accepts the connection and closes it. That leader can run the statement itself.
                 Err(error) if is_new => {

@@ -5,7 +5,7 @@
 
 use super::ReadSnapshots;
 use super::read_leases::{LEASE, Revocation, Suspended};
-use crate::nodes::ask::{Answer, Question, ask_on};
+use crate::nodes::ask::{Answer, NodeRequest, ask_on};
 use crate::nodes::{Nodes, Purpose};
 use futures::FutureExt;
 use parking_lot::Mutex;
@@ -81,7 +81,7 @@ impl ReadSnapshots {
 /// Sends a revocation, and returns whether the holder itself has confirmed it.
 async fn tell(nodes: &Nodes, lines: &Lines, holder: NodeId) -> bool {
     let confirm = async |mut line: BufReader<Stream>| {
-        let answer = ask_on(&mut line, &Question::GiveUpReadLeases).await;
+        let answer = ask_on(&mut line, &NodeRequest::GiveUpReadLeases).await;
         let is_confirmed = matches!(answer, Ok(Answer::I(node)) if node == holder);
         if is_confirmed {
             lines.lock().insert(holder, line);

@@ -2,7 +2,7 @@
 //! interpret the text of the requests.
 
 use super::SessionRouter;
-use crate::nodes::ask::{Answer, Question, ask};
+use crate::nodes::ask::{Answer, NodeRequest, ask};
 use futures::future::join_all;
 use std::fmt;
 use std::sync::Arc;
@@ -26,10 +26,11 @@ impl SessionRouter {
     /// Sends a request to the other replicas that have reported recently, and returns the responses that arrive in time.
     pub async fn ask_about_sessions(&self, request: &str) -> Vec<String> {
         let Some(nodes) = &self.replica.nodes else { return Vec::new() };
-        let (members, question) = (self.replica.meta.view().members, &Question::Sessions(request.to_owned()));
+        let (members, request) =
+            (self.replica.meta.view().members, &NodeRequest::Sessions(request.to_owned()));
         let others = members.present().filter(|(node, _)| *node != nodes.node);
         let asked = others.filter_map(|(node, _)| nodes.reported_address(node)).map(|address| async move {
-            match tokio::time::timeout(ANSWER_MAX, ask(&nodes.endpoint, &address, question)).await {
+            match tokio::time::timeout(ANSWER_MAX, ask(&nodes.endpoint, &address, request)).await {
                 Ok(Ok(Answer::Sessions(answer))) => Some(answer),
                 _ => None,
             }

@@ -25,8 +25,8 @@ pub(super) async fn take(
     loop {
         clock.sleep(PAUSE).await;
         let Some(leader) = ready(&directory).pop() else { continue };
-        let (folder, began) = (tempfile::tempdir().unwrap(), clock.now());
-        let place = folder.path().to_str().unwrap();
+        let (scratch, began) = (tempfile::tempdir().unwrap(), clock.now());
+        let place = scratch.path().to_str().unwrap();
         let backup = Box::pin(leader.backups.back_up(place, BackupProgress::of_session(0)));
         if let Some(Ok(_)) = clock.timeout(PAUSE, backup).await {
             let (seen, ended) = (restore(&leader, place), clock.now());

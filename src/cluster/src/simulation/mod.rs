@@ -82,7 +82,7 @@ struct Simulated {
     directory: Directory,
     plan: Plan,
     dice: Dice,
-    folder: TempDir,
+    scratch: TempDir,
     /// The new replica ids of the nodes that came back with an empty disk.
     renewed: BTreeMap<NodeId, ReplicaId>,
     renewals: Vec<JoinHandle<()>>,
@@ -92,18 +92,18 @@ impl Simulated {
     fn new(seed: u64, bug: Option<Bug>) -> Simulated {
         planted::plant(bug);
         quiver_storage::repeat_ids();
-        let (folder, plan) = (tempfile::tempdir().unwrap(), Plan::of(seed));
+        let (scratch, plan) = (tempfile::tempdir().unwrap(), Plan::of(seed));
         let mut simulation = Simulation::new(seed);
         CLOCK.set(Some(simulation.clock()));
         for id in 1..=plan.nodes {
-            simulation.add(NodeId(id), &folder.path().join(id.to_string()));
+            simulation.add(NodeId(id), &scratch.path().join(id.to_string()));
         }
         let mut simulated = Simulated {
             simulation,
             directory: Directory::default(),
             plan,
             dice: Dice::new(seed ^ 0xC11E),
-            folder,
+            scratch,
             renewed: BTreeMap::new(),
             renewals: Vec::new(),
         };
@@ -113,7 +113,7 @@ impl Simulated {
 
     fn start(&mut self, id: NodeId) {
         let renewed = self.renewed.get(&id).copied();
-        let machine = Machine::start(&mut self.simulation, id, self.plan, renewed, self.folder.path());
+        let machine = Machine::start(&mut self.simulation, id, self.plan, renewed, self.scratch.path());
         let machine = machine.unwrap_or_else(|error| panic!("node {id} does not start: {error}"));
         tokio::spawn(leader::follow(machine.clone(), self.simulation.clock()));
         tokio::spawn(maintenance::keep(machine.clone(), self.simulation.clock(), self.plan.has_clones));

@@ -2,7 +2,7 @@
 
 use super::{Directory, Plan};
 use crate::data::{DataGroup, DataMachine};
-use crate::folder::Folder;
+use crate::data_directory::DataDirectory;
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::oracle::Oracle;
 use crate::replica::Opened;
@@ -32,7 +32,7 @@ impl Machine {
         id: NodeId,
         plan: Plan,
         renewed: Option<ReplicaId>,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<Machine> {
         let raft = simulation.start(id, |config| {
             // Small enough that followers need snapshots.
@@ -55,20 +55,20 @@ impl Machine {
         let meta = MetaGroup::new(oracle.clone());
         open(GroupId::META, MetaMachine::new(meta.clone()))?;
         // All nodes share one store. It never loses power; this layer only saves the time of real syncs.
-        let store = folder.join("objects");
+        let store = directory.join("objects");
         let objects = Objects::local(&store, Arc::new(LossyFs::new(&store)))?;
         let memory = MemoryBudget::unlimited();
         let env = StorageEnv::new(objects, memory.clone(), StorageOptions::default());
         let data = DataGroup::new(DATA, env, oracle.clone());
         open(DATA, DataMachine::new(data.clone()))?;
-        let own = open_folder(folder)?;
-        let mut config = ClusterConfig { data_groups: 1, ..ClusterConfig::new(folder, memory) };
+        let own = open_directory(directory)?;
+        let mut config = ClusterConfig { data_groups: 1, ..ClusterConfig::new(directory, memory) };
         if plan.stages_rows {
             config.txn_stage_bytes = 0;
         }
         let data = BTreeMap::from([(DATA, data)]);
-        let disk = DiskSpace::open(folder, None, Some(0))?;
-        let opened = Opened { config, folder: own, disk, raft, oracle, meta, data, nodes: None };
+        let disk = DiskSpace::open(directory, None, Some(0))?;
+        let opened = Opened { config, directory: own, disk, raft, oracle, meta, data, nodes: None };
         let cluster = Arc::new(Cluster::of(opened));
         Ok(Machine { cluster, watcher })
     }
@@ -80,15 +80,15 @@ impl Machine {
 
 /// Creates a new data directory for each start, because clients may still hold the lock of an earlier start. Its files are
 /// written without a sync, which would take longer than everything else.
-fn open_folder(within: &Path) -> Result<Folder> {
+fn open_directory(within: &Path) -> Result<DataDirectory> {
     static VERSION: OnceLock<Vec<u8>> = OnceLock::new();
     let own = tempfile::tempdir_in(within).expect("a folder").keep();
     if let Some(version) = VERSION.get() {
         std::fs::write(own.join("VERSION"), version).expect("a file");
     }
-    let folder = Folder::open(&own)?;
+    let directory = DataDirectory::open(&own)?;
     VERSION.get_or_init(|| std::fs::read(own.join("VERSION")).expect("it was written"));
-    Ok(folder)
+    Ok(directory)
 }
 
 impl std::fmt::Debug for Machine {

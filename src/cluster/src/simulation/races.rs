@@ -37,7 +37,7 @@ fn a_wait_that_ends_one_commit_early_is_found() {
 
 #[test]
 fn a_statement_that_joins_a_sent_question_is_found() {
-    assert_found(Bug::JoinsSentQuestion);
+    assert_found(Bug::JoinsSentRequest);
 }
 
 #[test]

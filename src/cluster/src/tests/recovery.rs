@@ -104,7 +104,7 @@ async fn a_checkpoint_shortens_the_log_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_data_folder_serves_one_process() {
+async fn a_data_directory_serves_one_process() {
     let node = Node::new().await;
     let error = Cluster::open(config(node.dir.path())).await.unwrap_err();
     assert_eq!(error.state(), quiver_base::SqlState::OBJECT_IN_USE);

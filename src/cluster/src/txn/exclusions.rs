@@ -68,7 +68,7 @@ impl Txn {
         let (search, mark) = self.search_groups(table, &rule, &keys, true).await?;
         let age = |row: &RowRef| (self.is_own(row), row.row, row.shard);
         let pairs = search.conflicts().filter_map(|it| {
-            let mut pair = [it.holder?, it.rival?];
+            let mut pair = [it.holder?, it.conflicting?];
             pair.sort_unstable_by_key(age);
             Some((pair, it.position))
         });
@@ -160,9 +160,9 @@ impl Txn {
         let keys = Arc::new(rule.keys(&rule.inputs_of(batch)?)?);
         let (stored, mark) = self.search_groups(table, &rule, &keys, false).await?;
         self.release_probes(mark);
-        let rivals: Vec<RowRef> = stored.conflicts().filter_map(|it| it.rival).collect();
-        self.refuse_unseen_rows(&rivals)?;
-        if !rivals.is_empty() {
+        let conflicting_rows: Vec<RowRef> = stored.conflicts().filter_map(|it| it.conflicting).collect();
+        self.refuse_unseen_rows(&conflicting_rows)?;
+        if !conflicting_rows.is_empty() {
             // The result depends on these rows, which a serializable transaction has to record.
             self.read_view().note_read(table, || None);
         }
@@ -190,7 +190,7 @@ impl Txn {
             let search =
                 self.search_newest(table, Search::new(rule.clone(), keys.clone(), is_written)).await?;
             let rows: BTreeSet<RowRef> =
-                search.conflicts().flat_map(|it| [it.holder, it.rival]).flatten().collect();
+                search.conflicts().flat_map(|it| [it.holder, it.conflicting]).flatten().collect();
             let others: Vec<RowRef> =
                 rows.iter().copied().filter(|row| !is_alone && !self.is_own(row)).collect();
             self.locks.set.reserve(others.len())?;
@@ -250,8 +250,8 @@ impl Screen {
     /// The stored or admitted row that conflicts with a proposed one.
     fn prior(&self, row: usize) -> Option<Prior> {
         let key = self.keys.rows[row].as_ref()?;
-        if let Some(rival) = self.stored.rival_of(key) {
-            return Some(Prior::Row(rival));
+        if let Some(conflicting) = self.stored.conflicting_row(key) {
+            return Some(Prior::Row(conflicting));
         }
         let admitted = self.admitted.get(&key.group)?;
         let before_end = match self.rule.overlapped(&key.spans) {

@@ -37,7 +37,7 @@ pub(crate) struct Executor {
 #[derive(Clone, Copy, Debug)]
 struct LoadSample {
     at: Instant,
-    processor_time: Duration,
+    cpu_time: Duration,
     jobs_ended: u64,
     has_time: bool,
 }
@@ -50,18 +50,18 @@ impl Executor {
 
     /// Whether this process has been mostly idle since the last call. While jobs run, the result from before them is kept.
     pub(crate) fn has_time_to_spare(&self) -> bool {
-        let processor_time = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+        let cpu_time = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
         let (at, jobs_ended) = (Instant::now(), self.ended.load(Ordering::Relaxed));
         let mut load = self.load.lock();
         let has_time = load.is_none_or(|last| {
             if self.begun.load(Ordering::Relaxed) != last.jobs_ended {
                 return last.has_time;
             }
-            let busy = processor_time.saturating_sub(last.processor_time).div_duration_f64(at - last.at);
+            let busy = cpu_time.saturating_sub(last.cpu_time).div_duration_f64(at - last.at);
             busy < SPARE_BELOW
                 || busy < SPARE_BELOW * std::thread::available_parallelism().map_or(1, usize::from) as f64
         });
-        *load = Some(LoadSample { at, processor_time, jobs_ended, has_time });
+        *load = Some(LoadSample { at, cpu_time, jobs_ended, has_time });
         has_time
     }
 

@@ -28,28 +28,28 @@ pub(super) struct Flat {
 
 /// The result that the outer query needs from a subquery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum Needed {
     /// The subquery's rows, in any order.
     Rows,
     /// Whether the subquery has any row.
     Existence,
 }
 
-pub(super) fn flat(plan: &LogicalPlan, asked: Asked) -> Option<Flat> {
+pub(super) fn flat(plan: &LogicalPlan, needed: Needed) -> Option<Flat> {
     if free(plan).is_empty() {
         let outputs = plan.schema().columns().into_iter().map(|column| Some(Expr::Column(column))).collect();
         return Some(Flat { source: plan.clone(), conditions: Vec::new(), outputs, may_fail: false });
     }
     match plan {
-        LogicalPlan::SubqueryAlias(alias) => flat(&alias.input, asked),
-        LogicalPlan::Subquery(lateral) => flat(&lateral.subquery, asked),
-        LogicalPlan::Sort(sort) if sort.fetch.is_none() => flat(&sort.input, asked),
-        LogicalPlan::Distinct(Distinct::All(input)) if asked == Asked::Existence => flat(input, asked),
-        LogicalPlan::Limit(limit) if asked == Asked::Existence && keeps_any(limit) => {
-            flat(&limit.input, asked)
+        LogicalPlan::SubqueryAlias(alias) => flat(&alias.input, needed),
+        LogicalPlan::Subquery(lateral) => flat(&lateral.subquery, needed),
+        LogicalPlan::Sort(sort) if sort.fetch.is_none() => flat(&sort.input, needed),
+        LogicalPlan::Distinct(Distinct::All(input)) if needed == Needed::Existence => flat(input, needed),
+        LogicalPlan::Limit(limit) if needed == Needed::Existence && keeps_any(limit) => {
+            flat(&limit.input, needed)
         }
         LogicalPlan::Projection(projection) => {
-            let below = flat(&projection.input, asked)?;
+            let below = flat(&projection.input, needed)?;
             let outputs = projection.expr.iter();
             let outputs = outputs.map(|expr| over(expr, projection.input.schema(), &below.outputs)).collect();
             Some(Flat { outputs, ..below })
@@ -71,7 +71,7 @@ fn filtered(plan: &LogicalPlan, filter: &Filter) -> Option<Flat> {
     let (own, correlated): (Vec<&Expr>, Vec<&Expr>) =
         split_conjunction(&filter.predicate).into_iter().partition(is_own);
     if !free(&filter.input).is_empty() {
-        let mut below = flat(&filter.input, Asked::Rows)?;
+        let mut below = flat(&filter.input, Needed::Rows)?;
         for condition in own.into_iter().chain(correlated) {
             let condition = over(condition, filter.input.schema(), &below.outputs)?;
             below.conditions.push(condition);

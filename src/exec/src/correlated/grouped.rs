@@ -1,7 +1,7 @@
 //! Rewrites correlated subqueries that return one row as joins with groups. `(SELECT max(x) FROM b WHERE b.k = a.k)` computes the
 //! maximum for each `b.k` and joins on `a.k`. Each condition must equate an outer value with an expression over the inner row.
 
-use super::flat::{Asked, Flat, column, flat, joined, name, over};
+use super::flat::{Flat, Needed, column, flat, joined, name, over};
 use crate::expressions::distances::is_distance;
 use crate::expressions::float_order::with_equal_zeros;
 use crate::short_circuit::{Failure, failure};
@@ -43,7 +43,7 @@ pub(super) fn only_value(
         return Ok(Some(joined));
     }
     let Some(Wanted { value, order, first, plan }) = wanted(subquery) else { return Ok(None) };
-    let Some(rows) = flat(plan, Asked::Rows) else { return Ok(None) };
+    let Some(rows) = flat(plan, Needed::Rows) else { return Ok(None) };
     let source = rows.source.schema().clone();
     // The rows of every key are evaluated, even if no outer row has that key, so nothing may fail.
     let over_source = |expr: &Expr| {
@@ -107,7 +107,7 @@ fn of_aggregate(
     if collects_in_order(aggregate) {
         return Ok(None);
     }
-    let Some(rows) = flat(&aggregate.input, Asked::Rows) else { return Ok(None) };
+    let Some(rows) = flat(&aggregate.input, Needed::Rows) else { return Ok(None) };
     let source = rows.source.schema().clone();
     let mut aggregates = Vec::with_capacity(aggregate.aggr_expr.len());
     let mut empty = Vec::with_capacity(aggregate.aggr_expr.len());

@@ -1,6 +1,6 @@
 //! Rewrites lateral joins, and joins whose condition has correlated subqueries.
 
-use super::flat::{Asked, Flat, column, flat, joined, renamed};
+use super::flat::{Flat, Needed, column, flat, joined, renamed};
 use super::grouped::only_row;
 use super::guards::{Reach, SubqueryColumns};
 use super::rule::in_filter;
@@ -64,7 +64,7 @@ fn lateral(join: &Join) -> Result<LogicalPlan> {
         Some(on) => filtered(join, on)?,
         None => join.right.as_ref().clone(),
     };
-    if let Some(rows) = flat(&right, Asked::Rows)
+    if let Some(rows) = flat(&right, Needed::Rows)
         && let Some(outputs) = rows.outputs.iter().cloned().collect::<Option<Vec<Expr>>>()
     {
         return rows_beside(join, rows, outputs, or_nulls, &prefix);

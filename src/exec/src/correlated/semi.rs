@@ -1,7 +1,7 @@
 //! Turns EXISTS over a correlated subquery into a semi-join if it filters rows, and into a join that adds a boolean column
 //! elsewhere.
 
-use super::flat::{Asked, flat, joined, renamed};
+use super::flat::{Needed, flat, joined, renamed};
 use datafusion::common::{Column, JoinType, NullEquality};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
@@ -29,7 +29,7 @@ pub(super) fn marked(outer: &LogicalPlan, subquery: &LogicalPlan, name: &str) ->
 const MARKS: &str = "__inner";
 
 fn join(outer: &LogicalPlan, subquery: &LogicalPlan, join_type: JoinType) -> Result<Option<LogicalPlan>> {
-    let Some(rows) = flat(subquery, Asked::Existence).filter(|rows| !rows.conditions.is_empty()) else {
+    let Some(rows) = flat(subquery, Needed::Existence).filter(|rows| !rows.conditions.is_empty()) else {
         return Ok(None);
     };
     let prefix = format!("__row{}", outer.schema().fields().len());

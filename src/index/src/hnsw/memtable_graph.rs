@@ -12,7 +12,7 @@ use super::scratch::Scratch;
 use super::walk::{Candidate, Ending, beam, greedy};
 use super::{BuildControl, HnswParams, MemtableLinks};
 use crate::{Effort, Metric, Neighbor, TopK};
-use codes::{Asked, Codes};
+use codes::{Codes, QueryScorer};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{Error, MemoryBudget, Reservation, Result};
 use std::collections::HashMap;
@@ -214,7 +214,7 @@ impl MemtableGraph {
     }
 
     /// Descends through the upper levels, and returns the nearest node to the query that it finds.
-    fn entry(&self, asked: &Asked<'_>, compared: &mut u64) -> u32 {
+    fn entry(&self, asked: &QueryScorer<'_>, compared: &mut u64) -> u32 {
         let mut start = 0;
         for level in self.levels[1..].iter().rev() {
             start = greedy(level, &PointScorer { asked, level }, start, compared);
@@ -271,28 +271,28 @@ impl MemtableGraph {
     fn widening(
         &self,
         wanted: &Wanted<'_>,
-        asked: &Asked<'_>,
+        asked: &QueryScorer<'_>,
         start: u32,
         first_ef: usize,
         score: &mut impl FnMut(u32) -> Option<f32>,
         scratch: &mut Scratch,
     ) -> Option<(Vec<Neighbor>, u64)> {
-        let rival = wanted.effort.rival.filter(|rival| !rival.score.is_nan());
-        let rival_score = rival.map_or(f32::INFINITY, |rival| rival.score);
+        let cutoff = wanted.effort.cutoff.filter(|cutoff| !cutoff.score.is_nan());
+        let cutoff_score = cutoff.map_or(f32::INFINITY, |cutoff| cutoff.score);
         let (mut ef, mut met) = (first_ef, 0);
         loop {
             // No build has checked this graph, so other shards do not shorten its traversal.
-            let share = rival.filter(|it| !it.is_of_other_shards).map_or(1.0, |it| it.looked_from);
+            let share = cutoff.filter(|it| !it.is_of_other_shards).map_or(1.0, |it| it.looked_from);
             let looked_from = ((ef as f64 * share) as usize).max(wanted.k);
-            let ending = Ending { rival: rival_score, looked_from, ..Ending::LAST };
+            let ending = Ending { cutoff: cutoff_score, looked_from, ..Ending::LAST };
             let found = beam(&self.levels[0], asked, &[start], ef, ending, scratch);
-            let top = self.compare(wanted, asked, found, rival_score, score);
-            let bound = top.bound().unwrap_or(f32::INFINITY).min(rival_score);
+            let top = self.compare(wanted, asked, found, cutoff_score, score);
+            let bound = top.bound().unwrap_or(f32::INFINITY).min(cutoff_score);
             if self.is_out_of_reach(found, bound) {
                 return None;
             }
             let reach = match found.last() {
-                Some(last) if found.len() < ef && last.score() <= rival_score => {
+                Some(last) if found.len() < ef && last.score() <= cutoff_score => {
                     self.reach_of_all(found.len())
                 }
                 Some(_) if found.len() < ef => Reach::Enough,
@@ -302,7 +302,7 @@ impl MemtableGraph {
             self.note(reach);
             if reach == Reach::Enough {
                 let nearest = top.into_neighbors();
-                let is_short = rival.is_none() && nearest.len() < wanted.k.min(wanted.allowed as usize);
+                let is_short = cutoff.is_none() && nearest.len() < wanted.k.min(wanted.allowed as usize);
                 return (!is_short).then_some((nearest, met));
             }
             if reach == Reach::Vague && ef > first_ef || ef * WIDER > SORTED_BEAM_MAX {
@@ -341,15 +341,15 @@ impl MemtableGraph {
     fn compare(
         &self,
         wanted: &Wanted<'_>,
-        asked: &Asked<'_>,
+        asked: &QueryScorer<'_>,
         found: &[Candidate],
-        rival: f32,
+        cutoff: f32,
         score: &mut impl FnMut(u32) -> Option<f32>,
     ) -> TopK {
         let mut top = TopK::new(wanted.k);
         let counts = |row: &u32| wanted.counts(*row);
         let mut push = |top: &mut TopK, row: u32| {
-            if let Some(score) = score(row).filter(|score| *score <= rival || rival == f32::INFINITY) {
+            if let Some(score) = score(row).filter(|score| *score <= cutoff || cutoff == f32::INFINITY) {
                 top.push(score, row);
             }
         };
@@ -357,7 +357,7 @@ impl MemtableGraph {
         let twins = self.twins.read();
         for candidate in found {
             let row = candidate.point();
-            let bound = top.bound().unwrap_or(f32::INFINITY).min(rival);
+            let bound = top.bound().unwrap_or(f32::INFINITY).min(cutoff);
             if candidate.score() - ERRORS_MAX * asked.error(row) > bound {
                 continue;
             }
@@ -391,7 +391,7 @@ impl Wanted<'_> {
     }
 
     /// Judges whether the candidates of a traversal include all rows that are nearer than `bound`.
-    fn reach(&self, asked: &Asked<'_>, found: &[Candidate], bound: f32) -> Reach {
+    fn reach(&self, asked: &QueryScorer<'_>, found: &[Candidate], bound: f32) -> Reach {
         let Some(last) = found.last() else { return Reach::Enough };
         if last.score() < bound {
             let counted = found.iter().filter(|candidate| self.counts(candidate.point()));
@@ -427,7 +427,7 @@ fn hash(vector: &[f32]) -> u64 {
 
 /// Scores the points of an upper level against a query.
 struct PointScorer<'a> {
-    asked: &'a Asked<'a>,
+    asked: &'a QueryScorer<'a>,
     level: &'a Level,
 }
 

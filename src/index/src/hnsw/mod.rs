@@ -34,14 +34,14 @@ mod sketch;
 mod stopping_rule;
 mod two_hop;
 mod walk;
-mod within_rival;
+mod within_cutoff;
 mod workers;
 
 use codes::Quantizer;
 use format::{CodeKind, GraphFile, Section};
 use rabitq_codes::NodeCoder;
 
-use search::Question;
+use search::SearchRequest;
 use sketch::Certainty;
 
 pub use gathered::{GatheredCodes, GatheredSource};
@@ -251,8 +251,8 @@ impl HnswGraph {
         allowed: Option<&RowSet>,
     ) -> Option<(f64, Expected)> {
         let plan =
-            Question { vectors, query: &[], k, effort, allowed, aids: SearchAids::default() }.plan(self);
-        (plan.exact && plan.within_rival.is_none()).then_some((plan.rows_ns, plan.expected))
+            SearchRequest { vectors, query: &[], k, effort, allowed, aids: SearchAids::default() }.plan(self);
+        (plan.exact && plan.within_cutoff.is_none()).then_some((plan.rows_ns, plan.expected))
     }
 
     /// Finds the `k` nearest of the allowed rows; see [`search_segment`](crate::search_segment).
@@ -277,7 +277,7 @@ impl HnswGraph {
         allowed: Option<&RowSet>,
         aids: SearchAids<'_>,
     ) -> SearchOutcome {
-        search::search(self, &Question { vectors, query, k, effort, allowed, aids })
+        search::search(self, &SearchRequest { vectors, query, k, effort, allowed, aids })
     }
 }
 

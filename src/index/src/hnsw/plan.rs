@@ -3,8 +3,8 @@
 use super::calibrate::widened;
 use super::format::{CodeKind, Header};
 use super::two_hop::{holds_together, width};
-use super::within_rival::{self, Reach};
-use crate::{Effort, Element, Expected, Rival};
+use super::within_cutoff::{self, Reach};
+use crate::{Cutoff, Effort, Element, Expected};
 
 /// Beyond this many candidates a heap is cheaper than a sorted array.
 pub(super) const SORTED_BEAM_MAX: usize = 1024;
@@ -40,7 +40,7 @@ const LARGE_GRAPH_NODES: u32 = 1 << 18;
 
 /// From this share of allowed rows on, the excluded rows are few enough to stay in the same sorted beam.
 pub(super) const MOST_ROWS: f64 = 0.5;
-/// A traversal within the rival expands at least this many times the candidates of one without a filter.
+/// A traversal within the cutoff expands at least this many times the candidates of one without a filter.
 const REACH_WIDTH: f64 = 1.75;
 /// It also expands at least this many, because it may replace an exact scan.
 const REACH_MIN: usize = 32;
@@ -68,10 +68,10 @@ pub(super) struct Plan {
     pub(super) share: f64,
     /// Whether a traversal steps over excluded nodes instead of comparing them.
     pub(super) two_hop: bool,
-    /// The minimum number of candidates that a traversal expands. It expands more while they are nearer than the rival.
+    /// The minimum number of candidates that a traversal expands. It expands more while they are nearer than the cutoff.
     pub(super) looked_from: usize,
-    /// Set if a traversal of all nodes that are nearer than the rival is tried first. The other fields apply if it gives up.
-    pub(super) within_rival: Option<Reach>,
+    /// Set if a traversal of all nodes that are nearer than the cutoff is tried first. The other fields apply if it gives up.
+    pub(super) within_cutoff: Option<Reach>,
     /// The limits of a filtered traversal.
     pub(super) patience: Patience,
     pub(super) expected: Expected,
@@ -116,7 +116,7 @@ impl Plan {
         k: usize,
         ef: usize,
         survivors: u32,
-        rival: Option<Rival>,
+        cutoff: Option<Cutoff>,
     ) -> Plan {
         let scan_candidates = (header.is_halved() && survivors < header.rows / 2)
             .then(|| ef.max(k.saturating_mul(2).saturating_add(SCAN_SPARE)))
@@ -142,17 +142,17 @@ impl Plan {
         let two_hop =
             share < TWO_HOP_SHARE_MAX && holds_together(header.degree(), share) && wider <= SORTED_BEAM_MAX;
         let (unfiltered_ef, ef) = (ef, if two_hop { wider } else { ef_for_size(header, ef, share) });
-        let of_other_shards = rival.filter(|rival| rival.is_of_other_shards);
-        let looked_from = match rival {
+        let of_other_shards = cutoff.filter(|cutoff| cutoff.is_of_other_shards);
+        let looked_from = match cutoff {
             // Where the build's own searches have missed neighbours, the later candidates still add to the recall.
             Some(_) if of_other_shards.is_some() && (header.growth == 0.0 || header.widths[0] > 1.0) => ef,
-            Some(rival) => k.max((ef as f64 * rival.looked_from) as usize).min(ef),
+            Some(cutoff) => k.max((ef as f64 * cutoff.looked_from) as usize).min(ef),
             None => ef,
         };
-        // The more rows the rival comes from, the fewer of these are nearer. A narrower filter may have a `within_rival` instead.
+        // The more rows the cutoff comes from, the fewer of these are nearer. A narrower filter may have a `within_cutoff` instead.
         let nearer =
             of_other_shards.filter(|_| share >= MOST_ROWS).and_then(|it| expected_nearer(k, survivors, it));
-        let expanded = nearer.map_or(usize::MAX, |nearer| within_rival::expanded(looked_from, nearer));
+        let expanded = nearer.map_or(usize::MAX, |nearer| within_cutoff::expanded(looked_from, nearer));
         let expanded = expanded.min(EXPECTED_LOOKED_FROM * looked_from).min(ef);
         let walked = match two_hop {
             true => expanded as f64 * TWO_HOP_NODES * f64::from(header.params.m),
@@ -173,11 +173,11 @@ impl Plan {
             ef,
             m: header.params.m,
         };
-        let within_rival = rival
+        let within_cutoff = cutoff
             .filter(|_| share < MOST_ROWS && (bounded || header.codes == CodeKind::Full))
-            .and_then(|rival| reach(header, (k, unfiltered_ef), rival, walked.min(exact * GIVEN_UP)));
+            .and_then(|cutoff| reach(header, (k, unfiltered_ef), cutoff, walked.min(exact * GIVEN_UP)));
         Plan {
-            within_rival: within_rival.map(|(reach, _)| reach),
+            within_cutoff: within_cutoff.map(|(reach, _)| reach),
             exact: exact * GIVEN_UP <= walked,
             by_codes: pruned_ns < plain_ns,
             scan_candidates,
@@ -187,7 +187,7 @@ impl Plan {
             looked_from,
             patience,
             expected: Expected {
-                walk: within_rival.map_or(walked, |(_, walked)| walked) as u64,
+                walk: within_cutoff.map_or(walked, |(_, walked)| walked) as u64,
                 exact: exact as u64,
             },
             rows_ns: plain_ns.min(codes_ns),
@@ -195,18 +195,18 @@ impl Plan {
     }
 }
 
-/// How many of some rows are nearer than the rival, which is the k-th of the rows that have passed, if both are distributed
+/// How many of some rows are nearer than the cutoff, which is the k-th of the rows that have passed, if both are distributed
 /// alike.
-fn expected_nearer(k: usize, rows: u32, rival: Rival) -> Option<usize> {
-    Some((k as u64).saturating_mul(rows.into()).checked_div(rival.rows_passed)? as usize)
+fn expected_nearer(k: usize, rows: u32, cutoff: Cutoff) -> Option<usize> {
+    Some((k as u64).saturating_mul(rows.into()).checked_div(cutoff.rows_passed)? as usize)
 }
 
-/// Sizes a traversal of the nodes that are nearer than the rival. Returns it with its expected comparisons, if they are fewer
+/// Sizes a traversal of the nodes that are nearer than the cutoff. Returns it with its expected comparisons, if they are fewer
 /// than `otherwise`.
-fn reach(header: &Header, (k, ef): (usize, usize), rival: Rival, otherwise: f64) -> Option<(Reach, f64)> {
-    let nearer = expected_nearer(k, header.nodes, rival)?;
-    let least = REACH_MIN.max(k).max((ef as f64 * rival.looked_from * REACH_WIDTH) as usize);
-    let expected = within_rival::expanded(least, nearer);
+fn reach(header: &Header, (k, ef): (usize, usize), cutoff: Cutoff, otherwise: f64) -> Option<(Reach, f64)> {
+    let nearer = expected_nearer(k, header.nodes, cutoff)?;
+    let least = REACH_MIN.max(k).max((ef as f64 * cutoff.looked_from * REACH_WIDTH) as usize);
+    let expected = within_cutoff::expanded(least, nearer);
     let most = expected.saturating_mul(REACH_MARGIN);
     // In a graph without a stopping rule, a traversal misses too many of the nodes within a distance.
     let is_possible =
@@ -218,9 +218,9 @@ fn reach(header: &Header, (k, ef): (usize, usize), rival: Rival, otherwise: f64)
 /// Sizes a traversal that pauses for the other graphs, unless `plan` has a cheaper way.
 pub(super) fn paused_reach(header: &Header, plan: &Plan, k: usize, asked: Effort) -> Option<Reach> {
     if plan.exact || plan.share < MOST_ROWS {
-        return plan.within_rival;
+        return plan.within_cutoff;
     }
-    reach(header, (k, effort(header, k, asked.ef)), asked.rival?, f64::INFINITY).map(|(reach, _)| reach)
+    reach(header, (k, effort(header, k, asked.ef)), asked.cutoff?, f64::INFINITY).map(|(reach, _)| reach)
 }
 
 /// More candidates for a large graph whose build has measured misses of its links or its codes, because those grow with its size.

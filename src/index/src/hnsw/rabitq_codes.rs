@@ -57,22 +57,22 @@ impl NodeCoder {
     }
 
     /// Prepares a query for scoring the codes in `bytes`.
-    pub(super) fn ask<'a>(&self, bytes: &'a [u8], stride: usize, query: &[f32]) -> Asked<'a> {
+    pub(super) fn ask<'a>(&self, bytes: &'a [u8], stride: usize, query: &[f32]) -> QueryScorer<'a> {
         let query = self.coder.query(query);
         let aim = query.aim(&self.centre);
-        Asked { bytes, stride, query, aim }
+        QueryScorer { bytes, stride, query, aim }
     }
 }
 
 /// A query and the codes of all nodes.
-pub(super) struct Asked<'a> {
+pub(super) struct QueryScorer<'a> {
     bytes: &'a [u8],
     stride: usize,
     query: Query,
     aim: Aim,
 }
 
-impl Asked<'_> {
+impl QueryScorer<'_> {
     #[inline(always)]
     fn code(&self, node: u32) -> &[u8] {
         let start = node as usize * self.stride;
@@ -90,7 +90,7 @@ impl Asked<'_> {
     }
 }
 
-impl Scorer for Asked<'_> {
+impl Scorer for QueryScorer<'_> {
     #[inline(always)]
     fn score(&self, node: u32) -> f32 {
         self.estimate(node).score
@@ -104,7 +104,7 @@ impl Scorer for Asked<'_> {
 
 /// Bounds each score by a number of standard deviations around its estimate.
 pub(super) struct RabitqPruner<'a, N> {
-    pub(super) asked: Asked<'a>,
+    pub(super) asked: QueryScorer<'a>,
     pub(super) deviations: f32,
     /// Maps a row to its node.
     pub(super) node: N,

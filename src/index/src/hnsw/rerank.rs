@@ -3,7 +3,7 @@
 use super::code_errors::CodeErrors;
 use super::rows::NodeRows;
 use super::scorers::Scorer;
-use super::search::Question;
+use super::search::SearchRequest;
 use super::walk::Candidate;
 use crate::bound_pruning::BLOCK;
 use crate::read_ahead::ReadAhead;
@@ -19,27 +19,27 @@ pub(super) type Lowers<'a> = &'a dyn Fn(&[Candidate], &mut [f64; BLOCK]);
 /// Returns the best k rows of the candidates, and the errors of the scores that `scorer` gave them. The candidates come nearest
 /// first, so the lower bounds exclude most of them once there are k rows.
 pub(super) fn rerank(
-    question: &Question<'_>,
+    request: &SearchRequest<'_>,
     metric: Metric,
     (found, scorer): (&[Candidate], &impl Scorer),
     rows: &NodeRows<'_>,
     lowers: Option<Lowers<'_>>,
 ) -> (Vec<Neighbor>, CodeErrors) {
-    let rival = question.effort.rival.map(|rival| rival.score);
-    let vectors = question.vectors;
-    let asked = RowScorer::new(vectors, metric, question.query);
-    let (mut top, mut errors) = (TopK::new(question.k), CodeErrors::default());
+    let cutoff = request.effort.cutoff.map(|cutoff| cutoff.score);
+    let vectors = request.vectors;
+    let asked = RowScorer::new(vectors, metric, request.query);
+    let (mut top, mut errors) = (TopK::new(request.k), CodeErrors::default());
     let mut known = [f64::NEG_INFINITY; BLOCK];
     // No bound can exclude the first k candidates, unless other segments supply one.
-    let unlimited = if rival.is_some() { 0 } else { question.k.min(found.len()) };
+    let unlimited = if cutoff.is_some() { 0 } else { request.k.min(found.len()) };
     let reads = ReadAhead::new(vectors);
     let is_allowed =
-        |row: &u32| question.allowed.is_none_or(|allowed| allowed.contains(*row)) && vectors.is_present(*row);
+        |row: &u32| request.allowed.is_none_or(|allowed| allowed.contains(*row)) && vectors.is_present(*row);
     let row_of = |candidate: &Candidate| rows.of_node(candidate.point()).iter().find(is_allowed);
     reads.request(found[..if lowers.is_some() { unlimited } else { found.len() }].iter().filter_map(row_of));
     found[..unlimited.min(AHEAD)].iter().filter_map(row_of).for_each(|row| asked.prefetch(row));
     for (at, candidate) in found.iter().enumerate() {
-        let bound = top.bound().into_iter().chain(rival).reduce(f32::min);
+        let bound = top.bound().into_iter().chain(cutoff).reduce(f32::min);
         let is_excluded = |lower: &f64| bound.is_some_and(|bound| *lower > f64::from(bound));
         let turn = at.checked_sub(unlimited).map(|turn| turn % BLOCK);
         if let (Some(lowers), Some(turn)) = (lowers, turn) {

@@ -17,7 +17,7 @@ use super::sketch::{Certainty, answers, likely, scalar_codes, sketch, upper_halv
 use super::stopping_rule::StoppingRule;
 use super::two_hop::two_hop_beam;
 use super::walk::{Candidate, Ending, FrozenLinks, beam_of_some, beam_onward, filtered_beam, greedy};
-use super::within_rival::{EXPANDED_PER_NEARER, beam_within_rival};
+use super::within_cutoff::{EXPANDED_PER_NEARER, beam_within_cutoff};
 use super::{HnswGraph, NodesCoder, SearchAids};
 use crate::bound_pruning::{BLOCK, Sketch, allowed_rows, pruned_outcome};
 use crate::scorer::RowScorer;
@@ -39,7 +39,7 @@ const HIDDEN_FROM_SCAN_MAX: f32 = 0.002;
 const CLIPPED_ERROR: f32 = 2.0;
 
 /// The arguments of a search.
-pub(super) struct Question<'a> {
+pub(super) struct SearchRequest<'a> {
     pub(super) vectors: &'a VectorColumn,
     pub(super) query: &'a [f32],
     pub(super) k: usize,
@@ -48,7 +48,7 @@ pub(super) struct Question<'a> {
     pub(super) aids: SearchAids<'a>,
 }
 
-impl Question<'_> {
+impl SearchRequest<'_> {
     /// The number of rows that can be results.
     fn survivors(&self) -> u32 {
         self.allowed.map_or(self.vectors.present(), RowSet::len).min(self.vectors.present())
@@ -79,65 +79,65 @@ impl Question<'_> {
     /// Chooses the strategy for this search.
     pub(super) fn plan(&self, graph: &HnswGraph) -> Plan {
         let (header, element) = (&graph.file.header, self.vectors.element());
-        Plan::new(header, element, self.k, self.effort.ef, self.survivors(), self.effort.rival)
+        Plan::new(header, element, self.k, self.effort.ef, self.survivors(), self.effort.cutoff)
     }
 }
 
-pub(super) fn search(graph: &HnswGraph, question: &Question<'_>) -> SearchOutcome {
+pub(super) fn search(graph: &HnswGraph, request: &SearchRequest<'_>) -> SearchOutcome {
     let metric = graph.metric();
-    let Question { vectors, query, k, allowed, .. } = *question;
+    let SearchRequest { vectors, query, k, allowed, .. } = *request;
     if !answers(graph, vectors, query) || k == 0 {
         return exact_outcome(vectors, metric, query, k, allowed);
     }
-    let plan = question.plan(graph);
-    if plan.within_rival.is_none() || question.is_everything() {
-        return as_planned(graph, question, Plan { within_rival: None, ..plan });
+    let plan = request.plan(graph);
+    if plan.within_cutoff.is_none() || request.is_everything() {
+        return as_planned(graph, request, Plan { within_cutoff: None, ..plan });
     }
-    let mut scratch = question.scratch();
-    if let Some(mut outcome) = with_scorer(graph, question, &mut scratch, &plan) {
+    let mut scratch = request.scratch();
+    if let Some(mut outcome) = with_scorer(graph, request, &mut scratch, &plan) {
         if plan.exact {
-            merge(&mut outcome.neighbors, nearest_outliers(graph, question), k);
+            merge(&mut outcome.neighbors, nearest_outliers(graph, request), k);
         }
         return SearchOutcome { expected: Some(plan.expected), ..outcome };
     }
     let compared = scratch.compared_in_all();
     drop(scratch);
-    let outcome = as_planned(graph, question, Plan { within_rival: None, ..plan });
+    let outcome = as_planned(graph, request, Plan { within_cutoff: None, ..plan });
     SearchOutcome { visited: outcome.visited + compared, ..outcome }
 }
 
 /// Scans the allowed rows, or traverses the graph and falls back to the scan.
-fn as_planned(graph: &HnswGraph, question: &Question<'_>, plan: Plan) -> SearchOutcome {
+fn as_planned(graph: &HnswGraph, request: &SearchRequest<'_>, plan: Plan) -> SearchOutcome {
     let metric = graph.metric();
-    let Question { vectors, query, k, allowed, .. } = *question;
-    let rival = question.effort.rival.map(|rival| rival.score);
+    let SearchRequest { vectors, query, k, allowed, .. } = *request;
+    let cutoff = request.effort.cutoff.map(|cutoff| cutoff.score);
     let by_codes = || plan.by_codes.then(|| sketch(graph, vectors, query, Certainty::Likely)).flatten();
     let exact = || match by_codes() {
-        Some(sketch) => pruned_outcome(&sketch, vectors, metric, query, k, allowed, rival),
+        Some(sketch) => pruned_outcome(&sketch, vectors, metric, query, k, allowed, cutoff),
         None => exact_outcome(vectors, metric, query, k, allowed),
     };
     let scan = || {
-        plan.scan_candidates.and_then(|count| scan_high_nibbles(graph, question, count)).unwrap_or_else(exact)
+        plan.scan_candidates.and_then(|count| scan_high_nibbles(graph, request, count)).unwrap_or_else(exact)
     };
     if plan.exact {
         return SearchOutcome { expected: allowed.map(|_| plan.expected), ..scan() };
     }
     // A two-hop traversal does not score the nodes that it passes, so it cannot tell how deep its results are.
     let plan = Plan { two_hop: plan.two_hop && !is_out_of_reach(graph, vectors, || usize::MAX), ..plan };
-    let question = Question {
-        allowed: allowed.filter(|_| !question.is_everything()),
-        effort: Effort { ef: plan.ef, ..question.effort },
-        ..*question
+    let request = SearchRequest {
+        allowed: allowed.filter(|_| !request.is_everything()),
+        effort: Effort { ef: plan.ef, ..request.effort },
+        ..*request
     };
-    let mut scratch = question.scratch();
-    let outcome = with_scorer(graph, &question, &mut scratch, &plan);
+    let mut scratch = request.scratch();
+    let outcome = with_scorer(graph, &request, &mut scratch, &plan);
     let compared = scratch.compared_in_all();
     drop(scratch);
-    let expected = question.allowed.map(|_| plan.expected);
-    let wanted = k.min(question.survivors() as usize);
+    let expected = request.allowed.map(|_| plan.expected);
+    let wanted = k.min(request.survivors() as usize);
     match outcome {
-        // With a rival from other segments, a short result is valid, because few rows may be near enough.
-        Some(outcome) if outcome.neighbors.len() >= wanted || question.effort.rival.is_some() => {
+        // With a cutoff from other segments, a short result is valid, because few rows may be near enough.
+        Some(outcome) if outcome.neighbors.len() >= wanted || request.effort.cutoff.is_some() => {
             SearchOutcome { expected, ..outcome }
         }
         // The traversal gave up or found too few rows. Some allowed rows may be NULL, but only a scan can tell.
@@ -160,33 +160,33 @@ struct Walked {
 /// results. Returns `None` if a traversal gave up.
 pub(super) fn with_scorer(
     graph: &HnswGraph,
-    question: &Question<'_>,
+    request: &SearchRequest<'_>,
     scratch: &mut Scratch,
     plan: &Plan,
 ) -> Option<SearchOutcome> {
     let file = &graph.file;
     scratch.forget_comparisons();
     let (walked, hidden_max) = match &graph.coder {
-        NodesCoder::Full => return Some(with_full_vectors(graph, question, scratch, plan)?.outcome),
+        NodesCoder::Full => return Some(with_full_vectors(graph, request, scratch, plan)?.outcome),
         NodesCoder::Rabitq(coder) => {
-            let asked = coder.ask(file.section(Section::Codes), file.header.code_stride(), question.query);
+            let asked = coder.ask(file.section(Section::Codes), file.header.code_stride(), request.query);
             let deviations = likely(&asked);
             let pruner = RabitqPruner { asked, deviations, node: only_nodes };
             let lowers: Lowers<'_> = &|found, to| lowers_of(&pruner, found, to);
-            (walk(graph, question, &pruner.asked, Some(lowers), scratch, plan)?, HIDDEN_BY_RABITQ_MAX)
+            (walk(graph, request, &pruner.asked, Some(lowers), scratch, plan)?, HIDDEN_BY_RABITQ_MAX)
         }
         NodesCoder::Scalar(whole, upper) => {
             let mut prepared = std::mem::take(&mut scratch.query_f32);
-            whole.prepare(question.query, &mut prepared);
+            whole.prepare(request.query, &mut prepared);
             let by_halves =
-                upper.as_ref().map(|it| with_upper_halves(graph, it, question, &prepared, scratch, plan));
+                upper.as_ref().map(|it| with_upper_halves(graph, it, request, &prepared, scratch, plan));
             let walked = match by_halves {
                 Some(Some(walked)) if walked.hidden <= HIDDEN_BY_NIBBLES_MAX => {
                     Some((walked, HIDDEN_BY_NIBBLES_MAX))
                 }
                 Some(None) => None,
                 _ => {
-                    with_scalar_scorer(graph, whole, question, &prepared, scratch, plan).zip(Some(HIDDEN_MAX))
+                    with_scalar_scorer(graph, whole, request, &prepared, scratch, plan).zip(Some(HIDDEN_MAX))
                 }
             };
             scratch.query_f32 = prepared;
@@ -196,30 +196,30 @@ pub(super) fn with_scorer(
     if walked.hidden <= hidden_max {
         return Some(walked.outcome);
     }
-    let mut outcome = with_full_vectors(graph, question, scratch, plan)?.outcome;
+    let mut outcome = with_full_vectors(graph, request, scratch, plan)?.outcome;
     // The traversals may have ended in different regions.
-    merge(&mut outcome.neighbors, walked.outcome.neighbors, question.k);
+    merge(&mut outcome.neighbors, walked.outcome.neighbors, request.k);
     Some(outcome)
 }
 
 fn with_full_vectors(
     graph: &HnswGraph,
-    question: &Question<'_>,
+    request: &SearchRequest<'_>,
     scratch: &mut Scratch,
     plan: &Plan,
 ) -> Option<Walked> {
     let rows = NodeRows::of(&graph.file);
     let row = |node: u32| rows.of_node(node).first().unwrap_or(node);
-    let scorer = FullScorer { asked: RowScorer::new(question.vectors, graph.metric(), question.query), row };
+    let scorer = FullScorer { asked: RowScorer::new(request.vectors, graph.metric(), request.query), row };
     let lowers: Lowers<'_> =
         &|found, to| to.iter_mut().zip(found).for_each(|(to, it)| *to = it.score().into());
-    walk(graph, question, &scorer, Some(lowers), scratch, plan)
+    walk(graph, request, &scorer, Some(lowers), scratch, plan)
 }
 
 fn with_scalar_scorer(
     graph: &HnswGraph,
     quantizer: &Quantizer,
-    question: &Question<'_>,
+    request: &SearchRequest<'_>,
     prepared: &[f32],
     scratch: &mut Scratch,
     plan: &Plan,
@@ -231,7 +231,7 @@ fn with_scalar_scorer(
         query.resize(codes.stride, 0);
         quantizer.encode(prepared, &mut query);
         let scorer = L1Scorer { codes, query: &query, step: quantizer.l1_step() };
-        let outcome = walk(graph, question, &scorer, None, scratch, plan);
+        let outcome = walk(graph, request, &scorer, None, scratch, plan);
         scratch.query_u8 = query;
         return outcome;
     }
@@ -239,12 +239,12 @@ fn with_scalar_scorer(
     let (scorer, unit) = whole_code_scorer(graph, quantizer, prepared, &mut query);
     let errors = graph.file.code_errors();
     let outcome = if errors.is_empty() {
-        walk(graph, question, &scorer, None, scratch, plan)
+        walk(graph, request, &scorer, None, scratch, plan)
     } else {
         let rounded = (scorer.query.into(), unit);
         let pruner =
             ScalarPruner::new(graph.metric(), quantizer, codes, errors, prepared, rounded, only_nodes);
-        walk(graph, question, &scorer, Some(&|found, to| lowers_of(&pruner, found, to)), scratch, plan)
+        walk(graph, request, &scorer, Some(&|found, to| lowers_of(&pruner, found, to)), scratch, plan)
     };
     scratch.query_i8 = query;
     outcome
@@ -269,7 +269,7 @@ pub(super) fn whole_code_scorer<'a>(
 fn with_upper_halves(
     graph: &HnswGraph,
     upper: &Quantizer,
-    question: &Question<'_>,
+    request: &SearchRequest<'_>,
     prepared: &[f32],
     scratch: &mut Scratch,
     plan: &Plan,
@@ -277,7 +277,7 @@ fn with_upper_halves(
     let mut query = std::mem::take(&mut scratch.query_i8);
     let (scorer, error) = high_nibble_scorer(graph, upper, prepared, &mut query);
     let outcome =
-        walk(graph, question, &scorer, Some(&|found, to| scorer.lowers(error, found, to)), scratch, plan);
+        walk(graph, request, &scorer, Some(&|found, to| scorer.lowers(error, found, to)), scratch, plan);
     scratch.query_i8 = query;
     outcome
 }
@@ -300,25 +300,25 @@ pub(super) fn high_nibble_scorer<'a>(
 
 /// Scores every allowed row by its high nibbles, and reranks the `count` nearest. A row whose code is clipped or missing is
 /// compared in full. Returns `None` if that may have missed a result.
-fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -> Option<SearchOutcome> {
+fn scan_high_nibbles(graph: &HnswGraph, request: &SearchRequest<'_>, count: usize) -> Option<SearchOutcome> {
     let NodesCoder::Scalar(whole, Some(upper)) = &graph.coder else { return None };
     let (mut prepared, mut query, nodes) = (Vec::new(), Vec::new(), RowNodes::of(graph));
-    whole.prepare(question.query, &mut prepared);
+    whole.prepare(request.query, &mut prepared);
     let (scorer, error) = high_nibble_scorer(graph, upper, &prepared, &mut query);
     let outliers = outliers(graph, whole);
-    let full = RowScorer::new(question.vectors, graph.metric(), question.query);
-    let mut top = TopK::new(question.k);
+    let full = RowScorer::new(request.vectors, graph.metric(), request.query);
+    let mut top = TopK::new(request.k);
     let gathered =
-        question.aids.gathered.and_then(|source| source()).filter(|it| it.is_of(graph)).zip(question.allowed);
+        request.aids.gathered.and_then(|source| source()).filter(|it| it.is_of(graph)).zip(request.allowed);
     let found = if let Some((found, outliers)) =
         gathered.and_then(|(it, allowed)| it.scan(&scorer, allowed, count))
     {
-        for row in outliers.into_iter().filter(|row| question.vectors.is_present(*row)) {
+        for row in outliers.into_iter().filter(|row| request.vectors.is_present(*row)) {
             top.push(full.score(row), row);
         }
         found
     } else {
-        let coded = allowed_rows(question.vectors, question.allowed).filter_map(|row| {
+        let coded = allowed_rows(request.vectors, request.allowed).filter_map(|row| {
             let node = nodes.of_row(row).filter(|_| outliers.is_empty() || !outliers.contains(row));
             if node.is_none() {
                 top.push(full.score(row), row);
@@ -328,19 +328,19 @@ fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -
         nearest_nodes(&scorer, coded, count)
     };
     let lowers: Lowers<'_> = &|found, to| scorer.lowers(error.doubled(), found, to);
-    let (neighbors, hidden) = reranked(graph, question, (&found, &scorer), Some(lowers));
+    let (neighbors, hidden) = reranked(graph, request, (&found, &scorer), Some(lowers));
     for neighbor in neighbors {
         top.push(neighbor.score, neighbor.row);
     }
     if let Some(last) = found.get(count - 1) {
-        // `hidden` rests on the results of this segment, of which a rival may have left none.
+        // `hidden` rests on the results of this segment, of which a cutoff may have left none.
         let beyond = error.lower(f64::from(last.score()) + f64::from(scorer.left_out));
-        let rival = question.effort.rival.filter(|rival| top.bound().is_none_or(|own| rival.score < own));
-        if hidden > HIDDEN_FROM_SCAN_MAX || rival.is_some_and(|rival| beyond <= f64::from(rival.score)) {
+        let cutoff = request.effort.cutoff.filter(|cutoff| top.bound().is_none_or(|own| cutoff.score < own));
+        if hidden > HIDDEN_FROM_SCAN_MAX || cutoff.is_some_and(|cutoff| beyond <= f64::from(cutoff.score)) {
             return None;
         }
     }
-    let (neighbors, visited) = (top.into_neighbors(), question.survivors().into());
+    let (neighbors, visited) = (top.into_neighbors(), request.survivors().into());
     Some(SearchOutcome { neighbors, visited, strategy: Strategy::CodeScan, expected: None })
 }
 
@@ -357,17 +357,17 @@ pub(super) fn outliers<'g>(graph: &'g HnswGraph, whole: &Quantizer) -> &'g RowSe
 }
 
 /// Compares the allowed outliers in full, as a scan would have done.
-pub(super) fn nearest_outliers(graph: &HnswGraph, question: &Question<'_>) -> Vec<Neighbor> {
-    let (NodesCoder::Scalar(whole, _), Some(allowed)) = (&graph.coder, question.allowed) else {
+pub(super) fn nearest_outliers(graph: &HnswGraph, request: &SearchRequest<'_>) -> Vec<Neighbor> {
+    let (NodesCoder::Scalar(whole, _), Some(allowed)) = (&graph.coder, request.allowed) else {
         return Vec::new();
     };
     if outliers(graph, whole).is_empty() {
         return Vec::new();
     }
-    let full = RowScorer::new(question.vectors, graph.metric(), question.query);
-    let mut top = TopK::new(question.k);
+    let full = RowScorer::new(request.vectors, graph.metric(), request.query);
+    let mut top = TopK::new(request.k);
     for row in
-        allowed_rows(question.vectors, Some(outliers(graph, whole))).filter(|row| allowed.contains(*row))
+        allowed_rows(request.vectors, Some(outliers(graph, whole))).filter(|row| allowed.contains(*row))
     {
         top.push(full.score(row), row);
     }
@@ -397,7 +397,7 @@ pub(super) fn lowers_of(pruner: &impl Sketch, found: &[Candidate], lowers: &mut 
 /// Descends to the lowest level or continues an earlier traversal, walks there and compares what was found in full.
 fn walk(
     graph: &HnswGraph,
-    question: &Question<'_>,
+    request: &SearchRequest<'_>,
     scorer: &impl Scorer,
     lowers: Option<Lowers<'_>>,
     scratch: &mut Scratch,
@@ -406,21 +406,21 @@ fn walk(
     let file = &graph.file;
     let header = &file.header;
     let rows = NodeRows::of(file);
-    let is_two_hop = plan.two_hop && plan.within_rival.is_none() && question.allowed.is_some();
+    let is_two_hop = plan.two_hop && plan.within_cutoff.is_none() && request.allowed.is_some();
     let kind = Kind { precision: scorer.precision(), is_two_hop };
-    let earlier = question.earlier(kind);
+    let earlier = request.earlier(kind);
     let start = origin(file, scorer, earlier.as_deref(), scratch)?;
     let links = lowest_level(graph);
-    let ef = question.effort.ef;
-    let left_out = left_out(header, question.query) - scorer.limit(0.0);
-    let stopping_rule = StoppingRule::new(header.growth, question.k, ef, left_out, scorer.blurred());
-    let rival = question.effort.rival.map_or(f32::INFINITY, |rival| scorer.limit(rival.score));
+    let ef = request.effort.ef;
+    let left_out = left_out(header, request.query) - scorer.limit(0.0);
+    let stopping_rule = StoppingRule::new(header.growth, request.k, ef, left_out, scorer.blurred());
+    let cutoff = request.effort.cutoff.map_or(f32::INFINITY, |cutoff| scorer.limit(cutoff.score));
     // Deleted rows around the query would otherwise use up the candidates that are expanded in any case.
-    let per_nearer = question.effort.rival.filter(|it| it.is_of_other_shards).map(|_| EXPANDED_PER_NEARER);
+    let per_nearer = request.effort.cutoff.filter(|it| it.is_of_other_shards).map(|_| EXPANDED_PER_NEARER);
     let ending =
-        Ending { rival, looked_from: plan.looked_from, per_nearer, stopping_rule: Some(stopping_rule) };
+        Ending { cutoff, looked_from: plan.looked_from, per_nearer, stopping_rule: Some(stopping_rule) };
     let found_by_heap;
-    let (found, strategy): (&[Candidate], Strategy) = match question.allowed {
+    let (found, strategy): (&[Candidate], Strategy) = match request.allowed {
         None if ef <= SORTED_BEAM_MAX => {
             scratch.begin(&links, start);
             (beam_onward(&links, scorer, ef, ending, scratch), Strategy::Graph)
@@ -430,17 +430,17 @@ fn walk(
             found_by_heap = filtered_beam(&links, scorer, start, ef, limits, |_| true, scratch)?;
             (&found_by_heap, Strategy::Graph)
         }
-        Some(allowed) if let Some(reach) = plan.within_rival => {
+        Some(allowed) if let Some(reach) = plan.within_cutoff => {
             let allowed = AllowedNodes::new(allowed, rows);
             let keep = |node| allowed.contains(node);
             scratch.begin(&links, start);
-            let limits = (question.effort.rival?.score, reach);
-            (beam_within_rival(&links, (scorer, lowers?), limits, keep, scratch)?, Strategy::FilteredGraph)
+            let limits = (request.effort.cutoff?.score, reach);
+            (beam_within_cutoff(&links, (scorer, lowers?), limits, keep, scratch)?, Strategy::FilteredGraph)
         }
         Some(allowed) => {
             let allowed = AllowedNodes::new(allowed, rows);
             let keep = |node| allowed.contains(node);
-            let wanted = question.k.min(question.survivors() as usize);
+            let wanted = request.k.min(request.survivors() as usize);
             let found = if plan.two_hop {
                 two_hop_beam(&links, scorer, start, ef, ending, &allowed, scratch)?
             } else {
@@ -457,21 +457,21 @@ fn walk(
                     &found_by_heap
                 }
             };
-            // With a rival, the caller cannot tell from a short result that the traversal has met too few allowed nodes.
-            if question.effort.rival.is_some() && found.len() < wanted {
+            // With a cutoff, the caller cannot tell from a short result that the traversal has met too few allowed nodes.
+            if request.effort.cutoff.is_some() && found.len() < wanted {
                 return None;
             }
             (found, Strategy::FilteredGraph)
         }
     };
-    let found = with_longest(graph, question, scorer, found);
-    let (neighbors, hidden) = reranked(graph, question, (&found, scorer), lowers);
-    let last = found.get(question.k - 1).map_or(rival, |last| last.score().min(rival));
+    let found = with_longest(graph, request, scorer, found);
+    let (neighbors, hidden) = reranked(graph, request, (&found, scorer), lowers);
+    let last = found.get(request.k - 1).map_or(cutoff, |last| last.score().min(cutoff));
     let depth = || scratch.beam.iter().filter(|candidate| candidate.score() <= last).count();
-    if is_out_of_reach(graph, question.vectors, depth) {
+    if is_out_of_reach(graph, request.vectors, depth) {
         return None;
     }
-    question.save(kind, scratch);
+    request.save(kind, scratch);
     let outcome = SearchOutcome { neighbors, visited: scratch.compared_in_all(), strategy, expected: None };
     Some(Walked { outcome, hidden })
 }
@@ -479,15 +479,15 @@ fn walk(
 /// The candidates of a traversal, with the allowed ones of the [longest nodes](longest_nodes) that are as near.
 fn with_longest<'a>(
     graph: &HnswGraph,
-    question: &Question<'_>,
+    request: &SearchRequest<'_>,
     scorer: &impl Scorer,
     found: &'a [Candidate],
 ) -> Cow<'a, [Candidate]> {
-    let longest = longest_nodes(graph, question.vectors);
+    let longest = longest_nodes(graph, request.vectors);
     if longest.is_empty() || found.is_empty() {
         return Cow::Borrowed(found);
     }
-    let allowed = question.allowed.map(|allowed| AllowedNodes::new(allowed, NodeRows::of(&graph.file)));
+    let allowed = request.allowed.map(|allowed| AllowedNodes::new(allowed, NodeRows::of(&graph.file)));
     let longest = longest.iter().copied().filter(|node| allowed.as_ref().is_none_or(|it| it.contains(*node)));
     let mut all = nearest_nodes(scorer, longest, found.len());
     all.extend(found.iter().map(|candidate| candidate.unmarked()));
@@ -502,19 +502,19 @@ fn with_longest<'a>(
 /// The best rows of some candidates, and the expected share of the results that the error of their scores has hidden.
 pub(super) fn reranked(
     graph: &HnswGraph,
-    question: &Question<'_>,
+    request: &SearchRequest<'_>,
     (found, scorer): (&[Candidate], &impl Scorer),
     lowers: Option<Lowers<'_>>,
 ) -> (Vec<Neighbor>, f32) {
     let (header, rows) = (&graph.file.header, NodeRows::of(&graph.file));
-    let (neighbors, errors) = rerank(question, header.metric, (found, scorer), &rows, lowers);
-    let rival = question.effort.rival.map_or(f32::INFINITY, |rival| rival.score);
-    let results = &neighbors[..neighbors.partition_point(|it| it.score <= rival)];
+    let (neighbors, errors) = rerank(request, header.metric, (found, scorer), &rows, lowers);
+    let cutoff = request.effort.cutoff.map_or(f32::INFINITY, |cutoff| cutoff.score);
+    let results = &neighbors[..neighbors.partition_point(|it| it.score <= cutoff)];
     let misses = match found.last().filter(|_| found.len() < header.nodes as usize) {
         Some(edge) => errors.expected_misses(results, edge.score(), |score| scorer.limit(score)),
         None => 0.0,
     };
-    (neighbors, misses / question.k as f32)
+    (neighbors, misses / request.k as f32)
 }
 
 /// Returns the offset that turns a negative inner product into a multiple of a squared distance, if all vectors have one length.

@@ -2,7 +2,7 @@
 
 use super::codes::{Codes, Layout};
 use super::format::{GraphFile, Section};
-use super::rabitq_codes::{Asked, RabitqPruner};
+use super::rabitq_codes::{QueryScorer, RabitqPruner};
 use super::rows::RowNodes;
 use super::scalar_pruner::ScalarPruner;
 use super::{HnswGraph, NodesCoder};
@@ -75,7 +75,7 @@ pub(super) fn sketch<'a>(
 }
 
 /// Returns the number of standard deviations that the bounds of an approximate search cover.
-pub(super) fn likely(asked: &Asked<'_>) -> f32 {
+pub(super) fn likely(asked: &QueryScorer<'_>) -> f32 {
     asked.certain().min(LIKELY_DEVIATIONS)
 }
 

@@ -12,11 +12,11 @@ use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
 mod batch;
+mod cutoff;
 mod depth;
 mod extend;
 mod high_nibbles;
 mod packed;
-mod rival;
 mod saved;
 mod stopping_rule;
 mod two_hop;
@@ -163,7 +163,7 @@ fn the_graph_is_really_walked() {
     );
     assert_eq!(graph.search(&vectors, query, 15_000, Effort::new(40, 1), None).strategy, Strategy::Exact);
     // This forces a traversal with more candidates than a sorted beam takes, although a scan would be cheaper.
-    let question = Question {
+    let request = SearchRequest {
         vectors: &vectors,
         query,
         k: 850,
@@ -172,8 +172,7 @@ fn the_graph_is_really_walked() {
         aids: SearchAids::default(),
     };
     let outcome =
-        search::with_scorer(&graph, &question, &mut scratch::Scratch::take(), &question.plan(&graph))
-            .unwrap();
+        search::with_scorer(&graph, &request, &mut scratch::Scratch::take(), &request.plan(&graph)).unwrap();
     assert_eq!(outcome.strategy, Strategy::Graph);
     let truth = exact_search(&vectors, Metric::L2, query, 850, None);
     assert!(recall(&outcome.neighbors, &truth) > 0.95, "{}", recall(&outcome.neighbors, &truth));
@@ -454,7 +453,7 @@ fn coarser_codes_find_as_much() {
                 let hits = queries.iter().flatten().map(|query| {
                     let truth = exact_search(&vectors, metric, query, k, None);
                     let ef = plan::effort(&graph.file.header, k, ef);
-                    let question = Question {
+                    let request = SearchRequest {
                         vectors: &vectors,
                         query,
                         k,
@@ -464,7 +463,7 @@ fn coarser_codes_find_as_much() {
                     };
                     let scratch = &mut scratch::Scratch::take();
                     let found =
-                        search::with_scorer(&graph, &question, scratch, &question.plan(&graph)).unwrap();
+                        search::with_scorer(&graph, &request, scratch, &request.plan(&graph)).unwrap();
                     recall(&found.neighbors, &truth)
                 });
                 hits.sum::<f64>() / 100.0

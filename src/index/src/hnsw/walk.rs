@@ -146,9 +146,9 @@ pub(super) fn greedy(links: &impl Links, scorer: &impl Scorer, start: u32, compa
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ending {
     /// The k-th score of other segments. A farther candidate ends the traversal once `looked_from` nearer ones are expanded.
-    pub(super) rival: f32,
+    pub(super) cutoff: f32,
     pub(super) looked_from: usize,
-    /// If set, the traversal expands this many candidates for each one that is nearer than the rival, in addition to
+    /// If set, the traversal expands this many candidates for each one that is nearer than the cutoff, in addition to
     /// `looked_from`.
     pub(super) per_nearer: Option<f32>,
     /// The rule that ends the traversal by the distances of its own candidates.
@@ -158,9 +158,9 @@ pub(super) struct Ending {
 impl Ending {
     /// Expands all candidates.
     pub(super) const LAST: Ending =
-        Ending { rival: f32::INFINITY, looked_from: 0, per_nearer: None, stopping_rule: None };
+        Ending { cutoff: f32::INFINITY, looked_from: 0, per_nearer: None, stopping_rule: None };
 
-    /// The place of the candidate that must be nearer than the rival for the one at `next` to be expanded.
+    /// The place of the candidate that must be nearer than the cutoff for the one at `next` to be expanded.
     #[inline(always)]
     pub(super) fn judged(&self, next: usize) -> usize {
         self.per_nearer.map_or(next, |each| (next.saturating_sub(self.looked_from) as f32 / each) as usize)
@@ -175,10 +175,10 @@ impl Ending {
         }
     }
 
-    /// Whether the rival ends a traversal before it expands a candidate, given the points that it has kept.
+    /// Whether the cutoff ends a traversal before it expands a candidate, given the points that it has kept.
     /// `expanded` counts the kept points that it has expanded, and spares most calls the pass over the heap.
     fn is_beaten(&self, candidate: Candidate, kept: &BinaryHeap<Candidate>, expanded: usize) -> bool {
-        candidate.score() > self.rival
+        candidate.score() > self.cutoff
             && expanded >= self.looked_from
             && kept.iter().filter(|other| **other < candidate).count() >= self.looked_from
     }
@@ -308,7 +308,7 @@ pub(super) fn sorted_walk<'s>(
         }
         let is_hopeless = stopping_rule.ends_early() && counts == usize::MAX;
         let is_beaten = next >= ending.looked_from
-            && beam.get(ending.judged(next)).is_some_and(|candidate| candidate.score() > ending.rival);
+            && beam.get(ending.judged(next)).is_some_and(|candidate| candidate.score() > ending.cutoff);
         let is_too_far = |candidate: Candidate| {
             is_beaten || next >= stopping_rule.least && (is_hopeless || candidate > beyond)
         };
@@ -353,7 +353,7 @@ fn insert(
 }
 
 /// Finds approximately the `ef` nearest points that pass `keep`, the nearest first, by a traversal over all points. Returns
-/// `None` if it exceeds the limits of `patience`. Of the ending, only the rival applies.
+/// `None` if it exceeds the limits of `patience`. Of the ending, only the cutoff applies.
 pub(super) fn filtered_beam(
     links: &impl Links,
     scorer: &impl Scorer,

@@ -52,8 +52,8 @@ impl ListCoder {
         self.coder.encode(vector, centre, code);
     }
 
-    pub(super) fn ask(&self, query: &[f32]) -> Question<'_> {
-        Question { coder: self, query: self.coder.query(query) }
+    pub(super) fn ask(&self, query: &[f32]) -> PreparedQuery<'_> {
+        PreparedQuery { coder: self, query: self.coder.query(query) }
     }
 }
 
@@ -69,7 +69,7 @@ pub(super) fn origin(header: &Header, centres: &[f32]) -> Vec<f32> {
 }
 
 /// A query that is prepared for scoring codes.
-pub(super) struct Question<'a> {
+pub(super) struct PreparedQuery<'a> {
     coder: &'a ListCoder,
     query: Query,
 }
@@ -81,7 +81,7 @@ pub(super) struct Between {
     pub(super) most: f32,
 }
 
-impl Question<'_> {
+impl PreparedQuery<'_> {
     pub(super) fn aim(&self, centre: &[f32]) -> Aim {
         self.query.aim_at(&self.coder.scaled(centre))
     }

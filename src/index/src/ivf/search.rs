@@ -2,7 +2,7 @@
 //! vectors. It continues with further lists until it has enough rows.
 
 use super::candidates::{Candidate, Candidates, may_be_within};
-use super::codes::{Between, Question};
+use super::codes::{Between, PreparedQuery};
 use super::cold::Breadth;
 use super::format::Head;
 use super::owners::ListOwners;
@@ -179,7 +179,7 @@ struct Search<'a> {
     source: &'a dyn ListSource,
     query: &'a [f32],
     allowed: Option<&'a RowSet>,
-    question: Option<Question<'a>>,
+    prepared: Option<PreparedQuery<'a>>,
     top: TopK,
     visited: u64,
 }
@@ -192,13 +192,13 @@ impl<'a> Search<'a> {
         k: usize,
         allowed: Option<&'a RowSet>,
     ) -> Search<'a> {
-        let question = head.coder.as_ref().map(|coder| coder.ask(query));
+        let prepared = head.coder.as_ref().map(|coder| coder.ask(query));
         Search {
             head,
             source,
             query,
             allowed,
-            question,
+            prepared,
             top: TopK::new(k),
             visited: head.header.lists.into(),
         }
@@ -257,7 +257,7 @@ impl<'a> Search<'a> {
         let rows = self.head.list_rows(list, bytes);
         let dim = self.query.len();
         let centre = self.head.centres().get(list as usize * dim..(list as usize + 1) * dim);
-        let asked = self.question.as_ref().zip(centre).map(|(asked, centre)| (asked, asked.aim(centre)));
+        let asked = self.prepared.as_ref().zip(centre).map(|(asked, centre)| (asked, asked.aim(centre)));
         let (code_bytes, mut bound, mut looked) = (self.head.header.code_bytes(), f32::INFINITY, 0);
         let anywhere = Between { least: f32::NEG_INFINITY, most: f32::INFINITY };
         // A filter is tested without branches, because its result is unpredictable.
@@ -267,7 +267,7 @@ impl<'a> Search<'a> {
         });
         for at in positions(passing).map(|at| at as usize) {
             let between = match asked {
-                Some((question, aim)) => question.score(aim, &rows.codes[at * code_bytes..][..code_bytes]),
+                Some((prepared, aim)) => prepared.score(aim, &rows.codes[at * code_bytes..][..code_bytes]),
                 None => anywhere,
             };
             if may_be_within(between.least, bound) {

@@ -320,7 +320,7 @@ async fn polls(server: &TestServer) -> u64 {
 async fn until_polled(server: &TestServer, session: &mut Raw<TcpStream>) {
     let (before, begun) = (polls(server).await, Instant::now());
     // The server does not poll if it has only one CPU.
-    let can = std::thread::available_parallelism().is_ok_and(|processors| processors.get() > 1);
+    let can = std::thread::available_parallelism().is_ok_and(|cpus| cpus.get() > 1);
     while can && polls(server).await == before {
         for _ in 0..200 {
             session.send(b'S', &[]).await;

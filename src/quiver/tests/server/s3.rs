@@ -12,8 +12,9 @@ fn options<'a>(endpoint: &'a str, url: &'a str) -> Vec<(&'a str, &'a str)> {
 }
 
 /// Counts the objects below a directory. History records and checkpoints are excluded, because their number varies.
-fn files_below(folder: &Path) -> usize {
-    let entries = std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+fn files_below(directory: &Path) -> usize {
+    let entries =
+        std::fs::read_dir(directory).expect("a folder").map(|entry| entry.expect("an entry").path());
     let entries = entries.filter(|path| !path.ends_with("history") && !path.ends_with("recovery"));
     entries.map(|path| if path.is_dir() { files_below(&path) } else { 1 }).sum()
 }
@@ -151,12 +152,12 @@ fn of_two_first_starts_at_once_one_gets_the_prefix() {
     for round in 0..3 {
         let url = format!("s3://bucket/{round}");
         let options = options(&endpoint, &url);
-        let folders = [0, 1].map(|_| tempfile::tempdir().expect("temp dir"));
+        let directories = [0, 1].map(|_| tempfile::tempdir().expect("temp dir"));
         let starts = std::thread::scope(|scope| {
-            let start = |folder: &tempfile::TempDir| TestServer::try_start(folder.path(), &options);
+            let start = |directory: &tempfile::TempDir| TestServer::try_start(directory.path(), &options);
             let starts = [0, 1].map(|at| {
-                let folder = &folders[at];
-                scope.spawn(move || start(folder))
+                let directory = &directories[at];
+                scope.spawn(move || start(directory))
             });
             starts.map(|start| start.join().expect("it ended"))
         });

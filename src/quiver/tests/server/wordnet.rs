@@ -68,16 +68,16 @@ impl Embeddings {
     /// The whole of WordNet, from `QUIVER_SHARED` or from `shared` beside the checkout. Panics if it is not there.
     fn all() -> Embeddings {
         let shared = std::env::var_os("QUIVER_SHARED").map(PathBuf::from);
-        let folder = shared.unwrap_or_else(|| Path::new(CHECKOUT).join("../shared")).join("data/wordnet");
+        let directory = shared.unwrap_or_else(|| Path::new(CHECKOUT).join("../shared")).join("data/wordnet");
         let (queries, truth) =
-            (read(&folder.join("queries.parquet")), read(&folder.join("truth_l2_top100.parquet")));
+            (read(&directory.join("queries.parquet")), read(&directory.join("truth_l2_top100.parquet")));
         let neighbours = column(&truth, "neighbours").as_fixed_size_list();
         let query = |row: usize| {
             let nearest = neighbours.value(row);
             let nearest = nearest.as_primitive::<Int32Type>().values()[..K].iter().map(|id| i64::from(*id));
             Query::new(&vector(&queries, row), nearest.collect())
         };
-        Embeddings { queries: (0..QUERIES).map(query).collect(), base: read(&folder.join("base.parquet")) }
+        Embeddings { queries: (0..QUERIES).map(query).collect(), base: read(&directory.join("base.parquet")) }
     }
 }
 

@@ -46,14 +46,14 @@ pub(super) struct Proposals {
     orphaned_ticks: usize,
     /// The reads that arrived since the last turn. One read-index request serves all of them.
     pub(super) new_reads: Vec<ReadWaiter>,
-    questions: Vec<Question>,
+    read_requests: Vec<ReadIndexRequest>,
     /// Reads whose index is known but not applied yet.
     reads_at: ByIndex<ReadWaiter>,
-    last_question: u64,
+    last_read_request: u64,
 }
 
 /// A read-index request that is waiting for a quorum's responses.
-struct Question {
+struct ReadIndexRequest {
     number: u64,
     asked: Duration,
     waiting: Vec<ReadWaiter>,
@@ -230,24 +230,28 @@ impl Group {
     }
 
     fn ask_quorum(&mut self, waiting: Vec<ReadWaiter>) {
-        self.proposals.last_question += 1;
-        let number = self.proposals.last_question;
-        self.proposals.questions.push(Question { number, asked: self.config.clock.now(), waiting });
+        self.proposals.last_read_request += 1;
+        let number = self.proposals.last_read_request;
+        self.proposals.read_requests.push(ReadIndexRequest {
+            number,
+            asked: self.config.clock.now(),
+            waiting,
+        });
         self.raw.read_index(number.to_le_bytes().to_vec());
     }
 
     /// Sends a read-index request that no read is waiting for, to renew the lease, unless a request is already in flight.
     pub(super) fn ask_quorum_anyway(&mut self) {
-        if self.proposals.questions.is_empty() {
+        if self.proposals.read_requests.is_empty() {
             self.ask_quorum(Vec::new());
         }
     }
 
     pub(super) fn finish_reads(&mut self, states: Vec<ReadState>) {
         for state in states {
-            let is_answered = |it: &Question| it.number.to_le_bytes() == state.request_ctx[..];
-            let Some(at) = self.proposals.questions.iter().position(is_answered) else { continue };
-            let Question { asked, waiting, .. } = self.proposals.questions.swap_remove(at);
+            let is_answered = |it: &ReadIndexRequest| it.number.to_le_bytes() == state.request_ctx[..];
+            let Some(at) = self.proposals.read_requests.iter().position(is_answered) else { continue };
+            let ReadIndexRequest { asked, waiting, .. } = self.proposals.read_requests.swap_remove(at);
             self.extend_lease(asked);
             // An entry that a limit delays has not been acknowledged.
             if state.index > self.applied && self.apply_limit().is_none() {
@@ -262,7 +266,7 @@ impl Group {
 
     pub(super) fn fail_reads(&mut self) {
         let refusal = self.not_leader();
-        let asked = mem::take(&mut self.proposals.questions).into_iter().flat_map(|it| it.waiting);
+        let asked = mem::take(&mut self.proposals.read_requests).into_iter().flat_map(|it| it.waiting);
         let answered = mem::take(&mut self.proposals.reads_at).into_values().flatten();
         for done in mem::take(&mut self.proposals.new_reads).into_iter().chain(asked).chain(answered) {
             let _gone = done.send(Err(refusal.clone()));

@@ -105,7 +105,7 @@ impl EngineFs {
         EngineFile { file, failure: self.failure.clone() }
     }
 
-    fn sync_folder_of(&self, path: &Path) -> io::Result<()> {
+    fn sync_directory_of(&self, path: &Path) -> io::Result<()> {
         match path.parent() {
             Some(dir) => self.failure.note("syncing the log directory", self.fs.sync_dir(dir)),
             None => Ok(()),
@@ -122,7 +122,7 @@ impl FileSystem for EngineFs {
         self.failure.refuse_after()?;
         let path = path.as_ref();
         let file = self.failure.note("creating a log file", self.fs.create(path))?;
-        self.sync_folder_of(path)?;
+        self.sync_directory_of(path)?;
         Ok(self.handle(file))
     }
 
@@ -134,7 +134,7 @@ impl FileSystem for EngineFs {
         self.failure.refuse_after()?;
         let path = path.as_ref();
         self.failure.note("removing a log file", self.fs.remove(path))?;
-        self.sync_folder_of(path)
+        self.sync_directory_of(path)
     }
 
     fn rename<P: AsRef<Path>>(&self, from: P, to: P) -> io::Result<()> {

@@ -3,7 +3,7 @@
 
 use crate::conform::joined;
 use crate::over_params::OverParams;
-use crate::plan_cache::{Caller, KeptPlan, Reuse};
+use crate::plan_cache::{CachedPlan, Caller, Reuse};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -54,7 +54,7 @@ struct RowQuery {
     /// The columns of the rows, and their place among the statement's intermediate rows.
     input: (SchemaRef, usize),
     plan: LogicalPlan,
-    kept: Arc<KeptPlan>,
+    kept: Arc<CachedPlan>,
 }
 
 impl RowExpr {

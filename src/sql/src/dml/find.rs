@@ -3,7 +3,7 @@
 use super::held::Held;
 use super::row_by_row::is_observed;
 use super::write::piece_size::{PieceSize, UNSEEN_ROW_BYTES, rows_in_piece};
-use crate::plan_cache::{Caller, KeptPlan};
+use crate::plan_cache::{CachedPlan, Caller};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Int64Type, SchemaRef};
 use datafusion::common::Column;
@@ -29,7 +29,7 @@ const PIECE_BYTES_MAX: usize = 16 << 20;
 pub(crate) struct RowFinder {
     pub plan: LogicalPlan,
     /// The physical plan.
-    pub kept: Arc<KeptPlan>,
+    pub kept: Arc<CachedPlan>,
     /// Whether the statement calls a function that may write.
     has_effects: bool,
     /// Whether such a function must see each row before the next one is written.
@@ -160,7 +160,7 @@ pub(super) fn store_for_changes(ctx: &StatementContext<'_>, sets_keys: bool) -> 
 /// rewritten by then. The query starts over in that case, if it `may_repeat` and can take a new snapshot.
 pub(crate) async fn locked_rows(
     ctx: &mut StatementContext<'_>,
-    (plan, kept): (&LogicalPlan, &Arc<KeptPlan>),
+    (plan, kept): (&LogicalPlan, &Arc<CachedPlan>),
     (params, types): (&[ScalarValue], &[SqlType]),
     may_repeat: bool,
     sets_keys: bool,

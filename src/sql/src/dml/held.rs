@@ -1,6 +1,6 @@
 //! Rows that a statement keeps before it goes on or answers. They count against the memory limit, or go to a temporary file.
 
-use crate::plan_cache::{Caller, KeptQuery};
+use crate::plan_cache::{CachedQuery, Caller};
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
@@ -60,7 +60,7 @@ impl Held for RowStore {
 /// Runs a query to its end, and lets the functions that it calls write meanwhile.
 pub(crate) async fn all_rows(
     ctx: &mut StatementContext<'_>,
-    query: &KeptQuery,
+    query: &CachedQuery,
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<RowStore> {

@@ -19,12 +19,12 @@ use super::row_by_row::{
     PostponedValues, has_trigger_that_reads_sequences, is_observed, reads_moving_sequence,
 };
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
-use super::values::{Cell, Evaluation, bind_cell, is_default, limit_kept_plans, repeated_call};
+use super::values::{Cell, Evaluation, bind_cell, is_default, limit_cached_plans, repeated_call};
 use super::{PieceSize, all_rows, triggers};
 use crate::dml::Held;
 use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
-use crate::plan_cache::{Caller, KeptQuery, Reuse};
+use crate::plan_cache::{CachedQuery, Caller, Reuse};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::scalar::ScalarValue;
@@ -76,7 +76,7 @@ pub(crate) struct BoundInsert {
 #[derive(Debug)]
 enum Source {
     Values(Vec<Vec<Cell>>),
-    Query(KeptQuery),
+    Query(CachedQuery),
 }
 
 impl BoundInsert {
@@ -109,7 +109,7 @@ impl BoundInsert {
     }
 
     /// The query that rows come from, if they come from one.
-    pub(crate) fn query(&self) -> Option<&KeptQuery> {
+    pub(crate) fn query(&self) -> Option<&CachedQuery> {
         match &self.source {
             Source::Query(query) => Some(query),
             Source::Values(_) => None,
@@ -177,7 +177,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         },
     };
     match &mut source {
-        Source::Values(rows) => limit_kept_plans(rows),
+        Source::Values(rows) => limit_cached_plans(rows),
         // A query keeps the order of its own calls.
         Source::Query(_) => sequence_reads = binder.reads.sequence_reads(),
     }

@@ -27,7 +27,7 @@ pub(super) enum Cell {
 }
 
 /// Makes the subqueries of a long list keep no plans, because nothing counts the memory of those.
-pub(super) fn limit_kept_plans(rows: &mut [Vec<Cell>]) {
+pub(super) fn limit_cached_plans(rows: &mut [Vec<Cell>]) {
     const ROWS_MAX: usize = 64;
     for cell in rows.iter_mut().skip(ROWS_MAX).flatten() {
         if let Cell::Expression(expr) = cell

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Every connection gets its own thread until there are this many threads per CPU.
-const THREADS_PER_PROCESSOR: usize = 32;
+const THREADS_PER_CPU: usize = 32;
 /// The factor by which the limit grows while all threads are busy, so that a cancel request still gets through.
 const SPARE_THREADS: usize = 2;
 
@@ -49,8 +49,8 @@ pub(crate) struct ThreadSlot {
 impl ConnectionThreads {
     /// Creates an empty pool. Must be called on the server's runtime.
     pub(crate) fn new() -> ConnectionThreads {
-        let processors = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
-        let threads_max = processors * THREADS_PER_PROCESSOR;
+        let cpus = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
+        let threads_max = cpus * THREADS_PER_CPU;
         ConnectionThreads { threads: Mutex::default(), threads_max, server: Handle::current() }
     }
 

@@ -147,7 +147,7 @@ impl SqlServer {
             accounts: Accounts::new(&cluster, engine),
             cluster,
             shutdown: CancellationToken::new(),
-            processors: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+            cpus: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
             talker: Talker::default(),
         };
         let server = Server {

@@ -53,17 +53,9 @@ pub(super) struct BusyPoll {
 }
 
 impl BusyPoll {
-    /// Creates the state for a new session. `processors` is the number of CPUs that the server may use.
-    pub(super) fn new(processors: usize, now: Instant) -> BusyPoll {
-        BusyPoll {
-            is_possible: processors > 1,
-            heard: now,
-            waited: now,
-            alone: 0,
-            row: 0,
-            in_vain: 0,
-            skip: 0,
-        }
+    /// Creates the state for a new session. `cpus` is the number of CPUs that the server may use.
+    pub(super) fn new(cpus: usize, now: Instant) -> BusyPoll {
+        BusyPoll { is_possible: cpus > 1, heard: now, waited: now, alone: 0, row: 0, in_vain: 0, skip: 0 }
     }
 
     /// Whether to poll for the next message, now that the last one has been answered.

@@ -1,6 +1,6 @@
 //! The extended protocol: Parse, Bind, Describe, Execute, Close.
 
-use super::finished::Asked;
+use super::finished::RequestKind;
 use super::portal::{Portal, PortalState, no_portal};
 use super::recall::SharedStatement;
 use super::rows::{RowSource, spread_formats};
@@ -291,9 +291,9 @@ impl Session {
         self.info.set_query(&portal.query);
         let limit = if rows_max == 0 { u64::MAX } else { u64::from(rows_max) };
         let begun = self.since;
-        let is_known = self.log_begun(Asked::Execute(&portal.statement, name), &portal.query);
+        let is_known = self.log_begun(RequestKind::Execute(&portal.statement, name), &portal.query);
         let done = self.run_portal(conn, &mut portal, limit).await;
-        self.log_ended(Asked::Execute(&portal.statement, name), &portal.query, begun, is_known);
+        self.log_ended(RequestKind::Execute(&portal.statement, name), &portal.query, begun, is_known);
         if matches!(portal.state, PortalState::Done(_)) {
             portal.memory = None;
         }

@@ -67,18 +67,18 @@ impl Logging {
 
 /// The kind of client request, which is logged in PostgreSQL's wording.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Asked<'a> {
+pub(super) enum RequestKind<'a> {
     /// A query string.
     Query,
     /// The execution of a prepared statement: its name and the portal's.
     Execute(&'a str, &'a str),
 }
 
-impl Display for Asked<'_> {
+impl Display for RequestKind<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
         match *self {
-            Asked::Query => f.write_str("statement"),
-            Asked::Execute(statement, portal) => {
+            RequestKind::Query => f.write_str("statement"),
+            RequestKind::Execute(statement, portal) => {
                 let statement = if statement.is_empty() { "<unnamed>" } else { statement };
                 let between = if portal.is_empty() { "" } else { "/" };
                 write!(f, "execute {statement}{between}{portal}")
@@ -142,7 +142,7 @@ impl Session {
     }
 
     /// Logs `text` before it runs if `log_statement` requires that, and returns whether it was logged.
-    pub(super) fn log_begun(&self, asked: Asked<'_>, text: &str) -> bool {
+    pub(super) fn log_begun(&self, asked: RequestKind<'_>, text: &str) -> bool {
         let is_wanted = self.logging.kinds != Kinds::None && kinds_of(text) <= self.logging.kinds;
         if is_wanted {
             let (user, database, pid) = (&self.info.user, &self.info.database, self.info.pid);
@@ -152,7 +152,7 @@ impl Session {
     }
 
     /// Logs the time since `begun` if the duration settings require that. The text is omitted if it was already logged.
-    pub(super) fn log_ended(&self, asked: Asked<'_>, text: &str, begun: Instant, is_known: bool) {
+    pub(super) fn log_ended(&self, asked: RequestKind<'_>, text: &str, begun: Instant, is_known: bool) {
         if self.logging.min.is_none() && self.logging.sample_min.is_none() && !self.logging.all_durations {
             return;
         }

@@ -1,6 +1,6 @@
 //! The simple query protocol: runs a string of statements, in one implicit transaction unless BEGIN opens a block.
 
-use super::finished::Asked;
+use super::finished::RequestKind;
 use super::run::Step;
 use super::transaction::Block;
 use super::{Flow, Session, in_query};
@@ -23,9 +23,9 @@ impl Session {
         self.portals.remove("");
         let told = (conn.output.flushes, conn.output.buffer.len());
         let (begun, told_version) = (self.since, self.told_version);
-        let is_known = self.log_begun(Asked::Query, &query);
+        let is_known = self.log_begun(RequestKind::Query, &query);
         let ran = self.run_string(conn, &query).await;
-        self.log_ended(Asked::Query, &query, begun, is_known);
+        self.log_ended(RequestKind::Query, &query, begun, is_known);
         match ran {
             Err(error) if ends_session(&error) => return Err(error),
             Err(error) if self.may_forward(conn, &error, told) => {

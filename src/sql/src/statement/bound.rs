@@ -3,7 +3,7 @@
 use super::explain::ExplainOptions;
 use super::modifying_cte::BoundWith;
 use crate::dml::{BoundChange, BoundInsert, BoundMerge};
-use crate::plan_cache::{KeptPlan, KeptQuery, Reuse};
+use crate::plan_cache::{CachedPlan, CachedQuery, Reuse};
 use arrow::datatypes::SchemaRef;
 use quiver_analyzer::bind::BoundCall;
 use quiver_catalog::Table;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) enum Bound {
     /// SELECT or another query.
-    Query(KeptQuery),
+    Query(CachedQuery),
     /// INSERT.
     Insert(BoundInsert),
     /// UPDATE and DELETE.
@@ -42,13 +42,13 @@ impl Bound {
     }
 
     /// The cached plan of a query, or of the one that finds the rows of a write.
-    pub(super) fn kept_plan(&self) -> Option<&KeptPlan> {
+    pub(super) fn cached_plan(&self) -> Option<&CachedPlan> {
         match self {
             Bound::Query(query) => Some(&query.kept),
             Bound::Change(change) => Some(&change.finder.kept),
             Bound::Merge(merge) => Some(&merge.finder.kept),
             Bound::Insert(insert) => Some(&insert.query()?.kept),
-            Bound::With(with) => with.main.kept_plan(),
+            Bound::With(with) => with.main.cached_plan(),
             Bound::Call(_) | Bound::Explain(..) => None,
         }
     }

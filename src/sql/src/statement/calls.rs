@@ -5,7 +5,7 @@ use crate::conform::conform;
 use crate::dml::{Held, all_rows};
 use crate::outcome::{Outcome, Tag};
 use crate::over_params::OverParams;
-use crate::plan_cache::{Caller, KeptQuery};
+use crate::plan_cache::{CachedQuery, Caller};
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -75,7 +75,7 @@ pub(super) struct LeadingCall {
     callee: Arc<Callee>,
     args: Vec<Expression>,
     /// `None` for a CALL without output parameters.
-    rest: Option<KeptQuery>,
+    rest: Option<CachedQuery>,
 }
 
 impl LeadingCall {
@@ -119,7 +119,7 @@ impl LeadingCall {
         Some(LeadingCall {
             callee: callee.clone(),
             args: args.collect::<Option<_>>()?,
-            rest: rest.map(KeptQuery::from),
+            rest: rest.map(CachedQuery::from),
         })
     }
 

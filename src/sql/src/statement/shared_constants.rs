@@ -30,7 +30,7 @@ pub(crate) fn analyze_shared<'a>(
     });
     let was_known = shape.is_shared.replace(shared.is_some()).is_some();
     if let Some((_, analyzed)) = shared.as_ref().filter(|_| shape.is_repeated && !was_known)
-        && let Some(kept) = analyzed.plan.lock().as_ref().and_then(|plan| plan.bound.kept_plan())
+        && let Some(kept) = analyzed.plan.lock().as_ref().and_then(|plan| plan.bound.cached_plan())
     {
         kept.expect_reuse();
     }

@@ -5,7 +5,7 @@ use super::ObjectRef;
 use super::local::TempFile;
 use super::maps::MapTable;
 use super::remote::{PARTS_IN_FLIGHT, RemoteStore, hedged_if_small, move_file};
-use super::requests::{Asked, RemoteObjects};
+use super::requests::{RemoteObjects, RequestTarget};
 use super::writer::PIECE_BYTES;
 use futures::{StreamExt, TryStreamExt};
 use object_store::GetOptions;
@@ -51,7 +51,7 @@ fn caching_error(path: &str, cause: io::Error) -> Error {
 }
 
 /// Downloads a part of an object to its offset in the file. Attempts may overlap, because all of them write the same bytes.
-async fn fetch_part(asked: Asked, part: Range<u64>, file: Arc<TempFile>) -> Result<()> {
+async fn fetch_part(asked: RequestTarget, part: Range<u64>, file: Arc<TempFile>) -> Result<()> {
     let (wanted, request) = (part.end - part.start, asked.clone());
     let attempt = move |store: Arc<dyn RemoteObjects>, at: StorePath| {
         let copy = || copy_range(store.clone(), at.clone(), part.clone(), file.clone());

@@ -1,6 +1,6 @@
 //! Accesses buckets that hold users' files for import and export. Their objects have no Quiver checksums and are never cached.
 
-use super::requests::{Asked, Patience, RemoteObjects, Requests, Running};
+use super::requests::{Patience, RemoteObjects, RequestTarget, Requests, Running};
 use super::url::{self, Location};
 use bytes::Bytes;
 use object_store::list::PaginatedListOptions;
@@ -209,10 +209,18 @@ impl ExternalBucket {
         self.requests.wait(self.asking(doing, key)?.answer(request))
     }
 
-    fn asking(&self, doing: &'static str, key: &str) -> Result<Asked> {
+    fn asking(&self, doing: &'static str, key: &str) -> Result<RequestTarget> {
         let at =
             StorePath::parse(key).map_err(|cause| Error::new(SqlState::INVALID_NAME, cause.to_string()))?;
         let (store, path) = (self.store.clone(), format!("{}/{key}", self.url));
-        Ok(Asked { store, at, doing, path, timeout: TIMEOUT, patience: PATIENCE, hides_refusal: false })
+        Ok(RequestTarget {
+            store,
+            at,
+            doing,
+            path,
+            timeout: TIMEOUT,
+            patience: PATIENCE,
+            hides_refusal: false,
+        })
     }
 }

@@ -3,7 +3,7 @@
 use super::ObjectsOptions;
 use super::abandoned::Abandoned;
 use super::local::{RealFs, TempFile, list_files, sweep};
-use super::requests::{Asked, Patience, RemoteObjects, Requests, hedged};
+use super::requests::{Patience, RemoteObjects, RequestTarget, Requests, hedged};
 use super::upload::Notes;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -102,8 +102,8 @@ impl RemoteStore {
     }
 
     /// Prepares a request with the short retry period of reads, whose caller can do without the result or try again.
-    pub(super) fn asking(&self, doing: &'static str, path: &str) -> Asked {
-        Asked {
+    pub(super) fn asking(&self, doing: &'static str, path: &str) -> RequestTarget {
+        RequestTarget {
             store: self.store.clone(),
             at: self.store_path(path),
             doing,
@@ -115,9 +115,9 @@ impl RemoteStore {
     }
 
     /// Prepares a write request. It is retried for longer, because minutes or hours of work may depend on it.
-    pub(super) fn writing(&self, path: &str) -> Asked {
+    pub(super) fn writing(&self, path: &str) -> RequestTarget {
         let patience = Patience { time: self.options.write_patience, ..self.reading_patience() };
-        Asked { patience, ..self.asking("writing", path) }
+        RequestTarget { patience, ..self.asking("writing", path) }
     }
 
     pub(super) fn reading_patience(&self) -> Patience {
@@ -126,7 +126,7 @@ impl RemoteStore {
 
     pub(super) fn ask<T, F>(
         &self,
-        asked: Asked,
+        asked: RequestTarget,
         request: impl Fn(Arc<dyn RemoteObjects>, StorePath) -> F + Send + 'static,
     ) -> Result<T>
     where
@@ -294,7 +294,7 @@ pub(super) async fn hedged_if_small<F: Future>(bytes: u64, first: F, second: F) 
 }
 
 /// Reads one part of an object. A short response is an error.
-async fn part_of(asked: Asked, range: Range<u64>) -> Result<Bytes> {
+async fn part_of(asked: RequestTarget, range: Range<u64>) -> Result<Bytes> {
     let (wanted, short) = (range.end - range.start, asked.clone());
     let bytes = asked
         .answer(move |store, at| {

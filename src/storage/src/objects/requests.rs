@@ -187,7 +187,7 @@ impl Requests {
 
 /// The target of a request, with its deadline and retry policy.
 #[derive(Clone)]
-pub(super) struct Asked {
+pub(super) struct RequestTarget {
     pub(super) store: Arc<dyn RemoteObjects>,
     pub(super) at: StorePath,
     /// The operation as error messages name it, such as "reading".
@@ -201,10 +201,10 @@ pub(super) struct Asked {
     pub(super) hides_refusal: bool,
 }
 
-impl Asked {
+impl RequestTarget {
     /// Multiplies the deadline by `count`.
-    pub(super) fn with_timeouts(self, count: u32) -> Asked {
-        Asked { timeout: self.timeout * count, ..self }
+    pub(super) fn with_timeouts(self, count: u32) -> RequestTarget {
+        RequestTarget { timeout: self.timeout * count, ..self }
     }
 
     /// Runs the request with retries, until it succeeds, fails permanently, or runs out of time.

@@ -3,7 +3,7 @@
 //! in a *note* file, so that this process or a later one can abort it.
 
 use super::remote::{RemoteStore, in_steps};
-use super::requests::Asked;
+use super::requests::RequestTarget;
 use super::{ObjectRef, damaged};
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -205,7 +205,7 @@ impl RemoteStore {
     /// Writes a small object unless it already exists. Among concurrent callers, only one gets `true`. Fails with 0A000 if the
     /// store does not support conditional writes.
     pub(super) fn put_new(&self, path: &str, content: Bytes) -> Result<bool> {
-        let asked = Asked { patience: self.reading_patience(), ..self.writing(path) };
+        let asked = RequestTarget { patience: self.reading_patience(), ..self.writing(path) };
         self.ask(asked.with_timeouts(self.timeouts(content.len() as u64)), move |store, at| {
             let content = PutPayload::from_bytes(content.clone());
             async move {
@@ -228,7 +228,7 @@ impl RemoteStore {
         if left.is_empty() {
             return;
         }
-        let asked: Vec<Asked> = left.iter().map(|(path, ..)| self.writing(path)).collect();
+        let asked: Vec<RequestTarget> = left.iter().map(|(path, ..)| self.writing(path)).collect();
         let notes = self.notes.clone();
         let work = async move {
             for (asked, (path, id, note)) in asked.into_iter().zip(left) {

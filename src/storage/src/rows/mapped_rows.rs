@@ -166,8 +166,9 @@ mod tests {
 
     #[test]
     fn rows_are_read_in_place_until_their_last_slice_is_dropped() {
-        let folder = tempfile::tempdir().unwrap();
-        let (disk, mapped) = (DiskSpace::open(folder.path(), None, Some(0)).unwrap(), MappedRows::default());
+        let directory = tempfile::tempdir().unwrap();
+        let (disk, mapped) =
+            (DiskSpace::open(directory.path(), None, Some(0)).unwrap(), MappedRows::default());
         let texts: ArrayRef = Arc::new(StringArray::from(vec![Some("one"), None, Some("three")]));
         let vectors = [Some([Some(1.0), Some(2.0)]), None, Some([Some(3.0), Some(4.0)])];
         let vectors: ArrayRef =
@@ -191,8 +192,9 @@ mod tests {
     fn the_slices_of_any_array_are_joined_in_a_file() {
         use arrow::array::*;
         use arrow::datatypes::{Field, Int32Type};
-        let folder = tempfile::tempdir().unwrap();
-        let (disk, mapped) = (DiskSpace::open(folder.path(), None, Some(0)).unwrap(), MappedRows::default());
+        let directory = tempfile::tempdir().unwrap();
+        let (disk, mapped) =
+            (DiskSpace::open(directory.path(), None, Some(0)).unwrap(), MappedRows::default());
         let rows = || (0..100_i32).map(|row| (row % 7 != 3).then_some(row));
         let texts = || rows().map(|row| row.map(|row| "é".repeat(row as usize % 5)));
         let lists = rows().map(|row| row.map(|row| (0..row % 4).map(move |at| (at != 1).then_some(row))));
@@ -224,8 +226,9 @@ mod tests {
 
     #[test]
     fn a_batch_does_not_count_as_large_as_its_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let (disk, mapped) = (DiskSpace::open(folder.path(), None, Some(0)).unwrap(), MappedRows::default());
+        let directory = tempfile::tempdir().unwrap();
+        let (disk, mapped) =
+            (DiskSpace::open(directory.path(), None, Some(0)).unwrap(), MappedRows::default());
         let texts: ArrayRef = Arc::new(StringArray::from(vec!["x".repeat(10_000)]));
         let batch = RecordBatch::try_from_iter([("t", texts)]).unwrap();
         let found = mapped.map(&disk, vec![batch; 100].into_iter().map(Ok)).unwrap();

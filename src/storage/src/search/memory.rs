@@ -12,7 +12,7 @@ use crate::vectors::{Vectors, sparse_vector, vector_lists};
 use crate::visibility::Alive;
 use arrow::array::{Array, ArrayRef, AsArray};
 use quiver_base::{Error, Result, RowId};
-use quiver_index::{AskedCodes, MaxSim, Metric, RowScorer, SparseVector, TopK};
+use quiver_index::{CodedQuery, MaxSim, Metric, RowScorer, SparseVector, TopK};
 use std::sync::Arc;
 
 impl Search<'_> {
@@ -50,17 +50,17 @@ impl Search<'_> {
     }
 
     /// The codes of a chunk's rows and the query prepared for them, if codes exist and can be used for this query.
-    fn codes(&self, chunk: &Part) -> Option<(Arc<ColumnCodes>, &AskedCodes)> {
+    fn codes(&self, chunk: &Part) -> Option<(Arc<ColumnCodes>, &CodedQuery)> {
         let (Part::Memory(own), Source::Column(column)) = (chunk, self.source) else { return None };
-        let asked = self.asked_codes()?;
+        let asked = self.coded_query()?;
         let found = own.chunk.codes(column)?;
         (found.codes.dim() == self.query.query.len()).then_some((found, asked))
     }
 
     /// The query prepared for comparison with codes. Returns `None` if codes cannot be used for it.
-    pub(super) fn asked_codes(&self) -> Option<&AskedCodes> {
-        let asked = || AskedCodes::new(self.query.metric, &self.query.query);
-        self.asked_codes.get_or_init(asked).as_ref()
+    pub(super) fn coded_query(&self) -> Option<&CodedQuery> {
+        let asked = || CodedQuery::new(self.query.metric, &self.query.query);
+        self.coded_query.get_or_init(asked).as_ref()
     }
 
     /// As [`exact`](Self::exact), but uses the rows' codes to skip those that cannot be among the nearest.
@@ -68,7 +68,7 @@ impl Search<'_> {
         &self,
         column: &ArrayRef,
         codes: &ColumnCodes,
-        asked: &AskedCodes,
+        asked: &CodedQuery,
         rows: &Rows<'_>,
         allowed: &Alive,
     ) -> Result<(Vec<Hit>, u64)> {
@@ -100,7 +100,7 @@ impl Search<'_> {
             nearest.push_score(scorer.score(at), (rows.ids[at as usize], at));
             nearest.bound()
         };
-        let compared = match cached.codes.as_ref().zip(self.asked_codes()) {
+        let compared = match cached.codes.as_ref().zip(self.coded_query()) {
             Some((codes, asked)) => codes.codes.sift(asked, waiting, bound, compare),
             None => waiting.map(&mut compare).fold(0, |count, _| count + 1),
         };
@@ -142,7 +142,7 @@ impl Search<'_> {
     /// An empty collector for the nearest rows of one chunk.
     fn nearest(&self) -> Nearest<'_> {
         let VectorQuery { metric, query, k, .. } = self.query;
-        let bound = self.rival_score().unwrap_or(f32::INFINITY);
+        let bound = self.cutoff_score().unwrap_or(f32::INFINITY);
         Nearest { metric: *metric, query, top: TopK::new(*k), bound }
     }
 }

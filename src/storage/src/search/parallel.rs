@@ -13,14 +13,13 @@ use std::time::{Duration, Instant};
 /// The number of threads that are searching now.
 static SEARCHING: AtomicUsize = AtomicUsize::new(0);
 
-static PROCESSORS: LazyLock<usize> =
-    LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
+static CPUS: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
 
 /// The pool of helper threads. Waking one takes a few microseconds, whereas starting one takes tens. It has more threads than
 /// CPUs, so that a search never waits for another search's piece, and idle threads cost nothing. `None` if no threads can be
 /// created.
 static THREADS: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
-    let builder = ThreadPoolBuilder::new().stack_size(quiver_base::STACK_BYTES).num_threads(2 * *PROCESSORS);
+    let builder = ThreadPoolBuilder::new().stack_size(quiver_base::STACK_BYTES).num_threads(2 * *CPUS);
     builder.thread_name(|number| format!("quiver-search-{number}")).build().ok()
 });
 
@@ -58,7 +57,7 @@ pub(super) fn idle() -> usize {
     if !HAS_HELPERS.get() {
         return 0;
     }
-    PROCESSORS.saturating_sub(SEARCHING.load(Ordering::Relaxed))
+    CPUS.saturating_sub(SEARCHING.load(Ordering::Relaxed))
 }
 
 /// Runs pieces of work in parallel, on this thread and on one helper for each idle CPU. The results are in the order of the

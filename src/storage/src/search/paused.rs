@@ -9,7 +9,7 @@ use crate::snapshot::part::Part;
 use crate::visibility::Alive;
 use quiver_base::Result;
 use quiver_index::{
-    Effort, PausedTraversal, Rival, RowSet, SavedTraversals, SearchOutcome, VectorColumn, VectorIndex,
+    Cutoff, Effort, PausedTraversal, RowSet, SavedTraversals, SearchOutcome, VectorColumn, VectorIndex,
 };
 use std::sync::Arc;
 
@@ -52,8 +52,8 @@ impl TableSearch<'_> {
         let mut traversals: Vec<_> =
             segments.iter_mut().flatten().map(|it| (&mut it.traversal, &**it.vectors)).collect();
         let VectorQuery { metric, query, k, .. } = self.query;
-        let rival = PausedTraversal::common_rival(&mut traversals, *metric, query, *k);
-        self.paused_bound = rival.filter(|score| score.is_finite()).map(|score| metric.distance(score));
+        let cutoff = PausedTraversal::common_cutoff(&mut traversals, *metric, query, *k);
+        self.paused_bound = cutoff.filter(|score| score.is_finite()).map(|score| metric.distance(score));
         self.paused = places.into_iter().zip(segments).filter_map(|(at, it)| Some((at, it?))).collect();
         Ok(())
     }
@@ -88,13 +88,13 @@ impl Search<'_> {
             // The more nodes lie within the bound, the more of them are hidden behind farther ones. With this factor, the recall
             // was the same for filters that pass 3 to 50 % of nine segments of a million rows.
             let width = (10.0 * f64::from(rows) / rows_passed as f64).cbrt().max(1.0);
-            let rival = Rival {
+            let cutoff = Cutoff {
                 score: f32::INFINITY,
                 looked_from: self.looked_from(rows) * width,
                 rows_passed,
                 is_of_other_shards: false,
             };
-            let effort = Effort { rival: Some(rival), ..self.effort_among(rows) };
+            let effort = Effort { cutoff: Some(cutoff), ..self.effort_among(rows) };
             let saved = self.saved_traversals(sealed, None);
             let rows = (allowed.as_filter(), saved.as_deref());
             let begin = || PausedTraversal::begin((graph, &vectors), &query.query, query.k, effort, rows);

@@ -13,7 +13,7 @@ use crate::{Opened, Segment, TableLayout, VectorForm, VectorIndexDef};
 use arrow::array::Array;
 use quiver_base::{Error, IndexId, Result};
 use quiver_index::{
-    AskedCodes, Effort, GatheredCodes, MaxSimIndex, Neighbor, Rival, RowSet, SearchAids, SearchOutcome,
+    CodedQuery, Cutoff, Effort, GatheredCodes, MaxSimIndex, Neighbor, RowSet, SearchAids, SearchOutcome,
     SparseIndex, Strategy, VectorColumn, VectorIndex, compare_scores, search_segment, sifted_search,
 };
 use std::sync::{Arc, OnceLock};
@@ -103,12 +103,12 @@ impl Search<'_> {
         &self,
         segment: &Segment,
         vectors: &VectorColumn,
-    ) -> Option<(Arc<ColumnCodes>, &AskedCodes)> {
+    ) -> Option<(Arc<ColumnCodes>, &CodedQuery)> {
         let Source::Column(column) = self.source else { return None };
         if !self.waits_for_index(segment) || usize::from(vectors.dim()) != self.query.query.len() {
             return None;
         }
-        let asked = self.asked_codes()?;
+        let asked = self.coded_query()?;
         Some((segment.codes(column, vectors)?, asked))
     }
 
@@ -121,15 +121,15 @@ impl Search<'_> {
         &self,
         vectors: &VectorColumn,
         codes: &ColumnCodes,
-        asked: &AskedCodes,
+        asked: &CodedQuery,
         allowed: Option<&RowSet>,
     ) -> SearchOutcome {
         let VectorQuery { metric, query, k, .. } = self.query;
-        sifted_search(vectors, (&codes.codes, asked), (*metric, query), *k, allowed, self.rival_score())
+        sifted_search(vectors, (&codes.codes, asked), (*metric, query), *k, allowed, self.cutoff_score())
     }
 
     /// An upper bound on the scores of the best k rows so far, once there are k.
-    pub(super) fn rival_score(&self) -> Option<f32> {
+    pub(super) fn cutoff_score(&self) -> Option<f32> {
         self.bound.map(|distance| self.query.metric.score_bound(distance))
     }
 
@@ -168,15 +168,15 @@ impl Search<'_> {
     /// one graph, and the traversal ends early where other parts have k nearer rows.
     pub(super) fn effort_among(&self, rows: u32) -> Effort {
         let effort = self.query.effort;
-        // A filter may leave all results in one part. Its traversal then goes on, because they are nearer than the rival.
+        // A filter may leave all results in one part. Its traversal then goes on, because they are nearer than the cutoff.
         let ef = if self.whole.is_filtered { effort.ef } else { ef_among(effort.ef, rows, self.whole.rows) };
         let (rows_passed, is_of_other_shards) = (self.rows_passed, self.is_first_of_shard);
-        let rival =
-            |score| Rival { score, looked_from: self.looked_from(rows), rows_passed, is_of_other_shards };
-        Effort { ef, rival: self.rival_score().map(rival), ..effort }
+        let cutoff =
+            |score| Cutoff { score, looked_from: self.looked_from(rows), rows_passed, is_of_other_shards };
+        Effort { ef, cutoff: self.cutoff_score().map(cutoff), ..effort }
     }
 
-    /// See [`Rival::looked_from`].
+    /// See [`Cutoff::looked_from`].
     pub(super) fn looked_from(&self, rows: u32) -> f64 {
         let largest = self.snapshot.parts().iter().map(Part::rows).max().unwrap_or(0);
         if is_minor(rows, self.whole.rows, largest) { LOOKED_FROM_IN_FEW } else { LOOKED_FROM }

@@ -13,7 +13,7 @@ use crate::snapshot::part::Part;
 use crate::visibility::Alive;
 use crate::{Locator, VectorForm};
 use quiver_base::Result;
-use quiver_index::{AskedCodes, VectorIndexKind};
+use quiver_index::{CodedQuery, VectorIndexKind};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
@@ -71,7 +71,7 @@ pub(super) struct TableSearch<'a> {
     /// The segments and the chunks in memory, in the order in which they are searched.
     pub(super) segments: Vec<Place>,
     chunks: Vec<Place>,
-    asked_codes: OnceLock<Option<AskedCodes>>,
+    coded_query: OnceLock<Option<CodedQuery>>,
     pub(super) paused: BTreeMap<Place, PausedSegment>,
     /// The bound that the paused traversals have agreed on.
     pub(super) paused_bound: Option<f64>,
@@ -106,7 +106,7 @@ impl<'a> TableSearch<'a> {
             progress,
             segments,
             chunks,
-            asked_codes: OnceLock::new(),
+            coded_query: OnceLock::new(),
             paused: BTreeMap::new(),
             paused_bound: None,
             rows_passed: 0,
@@ -282,7 +282,7 @@ impl<'a> TableSearch<'a> {
             whole: own.whole,
             stats: SearchStats::default(),
             remote: Cell::default(),
-            asked_codes: &self.asked_codes,
+            coded_query: &self.coded_query,
             searched_to: own.searched_to,
             known: &own.allowed,
             filtered: Vec::new(),

@@ -154,7 +154,7 @@ impl<'a> IndexedFilter<'a> {
         // A lookup file wins a tie, because it already has the rows of each value in position order.
         let others = || count_candidates(coded(part), self.layout, &self.constraints).ok().flatten();
         match entries.len() > FEW_CANDIDATES
-            && !self.has_only_cold_rival(part, entries.id)
+            && !self.has_only_cold_alternative(part, entries.id)
             && others().is_some_and(|others| others <= entries.len())
         {
             true => candidates(coded(part), self.layout, &self.constraints),
@@ -163,7 +163,7 @@ impl<'a> IndexedFilter<'a> {
     }
 
     /// Whether the only other file that serves the filter belongs to the same index and would have to be fetched first.
-    fn has_only_cold_rival(&self, part: &Part, index: IndexId) -> bool {
+    fn has_only_cold_alternative(&self, part: &Part, index: IndexId) -> bool {
         let Part::Segment(sealed) = part else { return false };
         let segment = &sealed.segment;
         !segment.is_local()

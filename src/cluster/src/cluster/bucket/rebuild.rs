@@ -11,7 +11,7 @@ use crate::cluster::open::FIRST_REPLICA;
 use crate::cluster::ownership;
 use crate::config::Durability;
 use crate::data::{DataGroup, DataMachine};
-use crate::folder::{Folder, Joined, new_node};
+use crate::data_directory::{DataDirectory, Joined, new_node};
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::oracle::Oracle;
 use crate::threads::blocking;
@@ -55,17 +55,17 @@ pub(in crate::cluster) async fn start_from_bucket(config: &ClusterConfig) -> Res
     blocking(move || {
         let mut source = Source::open(config)?;
         let (listing, head) = source.read_head()?;
-        let folder = &source.folder;
+        let directory = &source.directory;
         match head.filter(|head| head.is_alone) {
-            Some(head) if folder.groups == 0 => source.rebuild(listing, Some(head)).map(drop),
-            Some(head) if (folder.cluster(), folder.node) == (head.cluster, head.node) => {
+            Some(head) if directory.groups == 0 => source.rebuild(listing, Some(head)).map(drop),
+            Some(head) if (directory.cluster(), directory.node) == (head.cluster, head.node) => {
                 match Receipt::open(&source.config.data_dir, RECEIPT_FILE)?.has(head.token) {
                     true => Ok(()),
                     false => source.rebuild(listing, Some(head)).map(drop),
                 }
             }
-            None if folder.groups == 0 && !listing.checkpoints.is_empty() => Err(needs_recovery(head)),
-            None if folder.groups == 0 && folder.joined.is_none() => source.found(),
+            None if directory.groups == 0 && !listing.checkpoints.is_empty() => Err(needs_recovery(head)),
+            None if directory.groups == 0 && directory.joined.is_none() => source.found(),
             _ => Ok(()),
         }
     })
@@ -77,7 +77,7 @@ pub(in crate::cluster) async fn start_from_bucket(config: &ClusterConfig) -> Res
 pub async fn fill_from_bucket(config: ClusterConfig) -> Result<u64> {
     blocking(move || {
         let mut source = Source::open(config)?;
-        if source.folder.groups > 0 {
+        if source.directory.groups > 0 {
             let message = format!("data directory \"{}\" is not empty", source.config.data_dir.display());
             let hint = "--from-bucket fills a new data directory. Set --data-dir to an empty directory.";
             return Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint(hint));
@@ -91,7 +91,7 @@ pub async fn fill_from_bucket(config: ClusterConfig) -> Result<u64> {
 /// A locked data directory and its bucket.
 struct Source {
     config: ClusterConfig,
-    folder: Folder,
+    directory: DataDirectory,
     objects: Arc<Objects>,
     store: RecoveryStore,
 }
@@ -102,12 +102,14 @@ impl Source {
             return Err(Error::new(SqlState::CONFIG_FILE_ERROR, "object-store must be set")
                 .with_hint("Pass the URL of the database's bucket with --object-store."));
         };
-        let folder = Folder::open(&config.data_dir)?;
-        let options =
-            ObjectsOptions { cache_bytes_max: config.cache_bytes_max, ..ObjectsOptions::new(folder.cache()) };
+        let directory = DataDirectory::open(&config.data_dir)?;
+        let options = ObjectsOptions {
+            cache_bytes_max: config.cache_bytes_max,
+            ..ObjectsOptions::new(directory.cache())
+        };
         let objects = Objects::open_to_append(url, options)?;
         let store = RecoveryStore::open(&objects, &config.data_dir, None)?;
-        Ok(Source { config, folder, objects, store })
+        Ok(Source { config, directory, objects, store })
     }
 
     /// Lists the bucket, and reads the header of the last object in its log.
@@ -140,7 +142,7 @@ impl Source {
     /// that one may have marked the store and then lost its directory before its first checkpoint.
     fn found(&mut self) -> Result<()> {
         let url = redact_url(self.config.object_store.as_deref().unwrap_or_default());
-        let (owner, node) = (ownership::read_owner(&self.objects, &url)?, self.folder.node);
+        let (owner, node) = (ownership::read_owner(&self.objects, &url)?, self.directory.node);
         if owner == 0 {
             // The receipt makes a later start in the default mode upload a checkpoint, so that the store is not mistaken for an
             // unused one.
@@ -160,7 +162,7 @@ impl Source {
             Some(founder)
                 if [0, founder.cluster].contains(&owner) && self.objects.list("shards")?.is_empty() =>
             {
-                self.folder.set_node(founder.node)
+                self.directory.set_node(founder.node)
             }
             _ => Ok(()),
         }
@@ -171,7 +173,7 @@ impl Source {
         let mut fence = None;
         if let Some(writer) = writer {
             // From here on the old content must not be used, even after a crash, because the receipt would vouch for it.
-            self.folder
+            self.directory
                 .begin_anew(writer.node, Joined { cluster: writer.cluster, replica: writer.replica })?;
             let number = listing.log.last().map_or(0, |last| last.number) + 1;
             let token = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?.prepare(number, 0)?;
@@ -188,12 +190,12 @@ impl Source {
         let ends: Ends = groups.iter().map(|(id, group)| (*id, (group.index(), Term(0)))).collect();
         let own = writer.unwrap_or(last);
         if writer.is_none() {
-            self.folder.begin_anew(own.node, Joined { cluster: own.cluster, replica: own.replica })?;
+            self.directory.begin_anew(own.node, Joined { cluster: own.cluster, replica: own.replica })?;
         }
         groups.values_mut().for_each(|group| group.keep_only(Peer { replica: own.replica, node: own.node }));
         let (fs, count): (Arc<dyn RaftFs>, _) = (Arc::new(DiskFs), groups.len() as u64);
-        let checkpoints = FileCheckpoints::open(self.folder.checkpoints(), fs.clone())?;
-        let raft = RaftConfig::new(own.node, self.folder.raft());
+        let checkpoints = FileCheckpoints::open(self.directory.checkpoints(), fs.clone())?;
+        let raft = RaftConfig::new(own.node, self.directory.raft());
         write_node(&raft, &fs, &checkpoints, own.replica, groups.into_values().collect())?;
         if let Some((number, header, lease_end)) = fence {
             std::thread::sleep(lease_end.saturating_duration_since(Instant::now()));
@@ -207,7 +209,7 @@ impl Source {
                 ));
             }
         }
-        self.folder.set_groups(count)?;
+        self.directory.set_groups(count)?;
         Ok(last.at)
     }
 

@@ -9,13 +9,13 @@ use quiver_storage::Objects;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-const FOLDER: &str = "kept";
+const DIRECTORY: &str = "kept";
 const TITLE: &str = "Quiver kept objects 1\n";
 
 /// The paths in all lists of a store.
 pub(super) fn read(objects: &Objects) -> Result<BTreeSet<String>> {
     let mut kept = BTreeSet::new();
-    for list in objects.list(FOLDER)? {
+    for list in objects.list(DIRECTORY)? {
         let bytes = objects.get(&list.path)?;
         let paths = std::str::from_utf8(&bytes).ok().and_then(decode).ok_or_else(|| {
             Error::corrupt(format!("object \"{}\" is not a list of kept objects", list.path))
@@ -29,7 +29,7 @@ pub(super) fn read(objects: &Objects) -> Result<BTreeSet<String>> {
 /// Adds a list to a store, and returns its path.
 pub(super) fn write(objects: &Arc<Objects>, paths: &[String]) -> Result<String> {
     let lines: String = paths.iter().flat_map(|path| [path.as_str(), "\n"]).collect();
-    let path = format!("{FOLDER}/{}", uuid::Uuid::new_v4().simple());
+    let path = format!("{DIRECTORY}/{}", uuid::Uuid::new_v4().simple());
     objects.put(&path, encode(&lines).as_bytes())?;
     Ok(path)
 }

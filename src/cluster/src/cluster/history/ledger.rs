@@ -4,7 +4,7 @@
 use super::kept;
 use super::receipt::Receipt;
 use super::record::{Progress, Record};
-use crate::folder::HISTORY_FILE;
+use crate::data_directory::HISTORY_FILE;
 use quiver_base::{Error, NodeId, Result, SqlState};
 use quiver_storage::Objects;
 use std::collections::{BTreeSet, HashSet};

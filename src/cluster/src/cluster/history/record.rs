@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const FOLDER: &str = "history";
+const DIRECTORY: &str = "history";
 const MAGIC: &[u8; 4] = b"QVH1";
 /// Pruning leaves this many records, so that a writer that is some records behind still finds its number taken.
 const RECORDS_KEPT: usize = 8;
@@ -78,7 +78,7 @@ impl Record {
                 path(number)
             ))
             .with_hint(format!(
-                "Unless a newer Quiver wrote it, delete the objects under \"{FOLDER}/\". The next \
+                "Unless a newer Quiver wrote it, delete the objects under \"{DIRECTORY}/\". The next \
                      start then checks the store against the data directory and writes a new record."
             ))
         };
@@ -107,10 +107,10 @@ pub(super) fn prune(objects: &Objects) -> Result<()> {
 
 /// The numbers of a store's records, in ascending order.
 fn numbers(objects: &Objects) -> Result<Vec<u64>> {
-    let listed = objects.list(FOLDER)?;
+    let listed = objects.list(DIRECTORY)?;
     Ok(listed.iter().filter_map(|object| object.path.rsplit('/').next()?.parse().ok()).collect())
 }
 
 fn path(number: u64) -> String {
-    format!("{FOLDER}/{number:020}")
+    format!("{DIRECTORY}/{number:020}")
 }

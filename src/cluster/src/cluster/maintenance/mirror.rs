@@ -228,12 +228,13 @@ impl Maintenance<'_> {
             // A follower that runs a job has its objects before this node does. The running jobs are read first, so that the
             // output of a job that ends meanwhile is among the needed objects.
             let running = cluster.maintenance().running_jobs();
-            let folders: Vec<String> = running.iter().map(|it| format!("shards/{}/", it.job.shard)).collect();
+            let directories: Vec<String> =
+                running.iter().map(|it| format!("shards/{}/", it.job.shard)).collect();
             let needed: HashSet<String> =
                 cluster.replica.shards().iter().flat_map(|shard| shard.needed_objects()).collect();
             let is_gone = |path: &String| {
                 !needed.contains(path)
-                    && !folders.iter().any(|folder| path.starts_with(folder))
+                    && !directories.iter().any(|directory| path.starts_with(directory))
                     && objects.file_of(path).is_ok_and(|file| file.is_none())
             };
             paths.into_iter().filter(is_gone).collect()

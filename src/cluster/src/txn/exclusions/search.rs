@@ -35,7 +35,7 @@ pub(super) struct Sought {
     /// A stored row that has the key, if the batch has been written.
     pub holder: Option<RowRef>,
     /// Another stored row, which conflicts with the key.
-    pub rival: Option<RowRef>,
+    pub conflicting: Option<RowRef>,
 }
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ pub(super) struct Search {
 }
 
 impl Search {
-    /// `is_written` says whether the rows that have the keys are stored already, and must not count as their own rivals.
+    /// `is_written` says whether the rows that have the keys are stored already, and must not conflict with themselves.
     pub(super) fn new(rule: Arc<Rule>, keys: Arc<Keys>, is_written: bool) -> Search {
         let rows = keys.rows.iter().enumerate().filter_map(|(position, key)| Some((key.as_ref()?, position)));
         let mut rows: Vec<(&Key, usize)> = rows.collect();
@@ -59,7 +59,7 @@ impl Search {
             let group = groups.entry(key.group.clone()).or_default();
             let end = rule.overlapped(&key.spans).map(|[_, end]| end);
             let reach = end.max(group.last().map(|last| &last.reach)).cloned().unwrap_or_default();
-            group.push(Sought { spans: key.spans.clone(), reach, position, holder: None, rival: None });
+            group.push(Sought { spans: key.spans.clone(), reach, position, holder: None, conflicting: None });
         }
         Search { rule, keys, is_written, groups }
     }
@@ -69,13 +69,13 @@ impl Search {
         self.groups
             .values()
             .flatten()
-            .filter(|it| it.rival.is_some() && it.holder.is_some() == self.is_written)
+            .filter(|it| it.conflicting.is_some() && it.holder.is_some() == self.is_written)
     }
 
     /// The stored row that conflicts with one of the keys.
-    pub(super) fn rival_of(&self, key: &Key) -> Option<RowRef> {
+    pub(super) fn conflicting_row(&self, key: &Key) -> Option<RowRef> {
         let group = self.groups.get(&key.group)?;
-        group[group.binary_search_by(|it| it.spans.cmp(&key.spans)).ok()?].rival
+        group[group.binary_search_by(|it| it.spans.cmp(&key.spans)).ok()?].conflicting
     }
 
     /// Whether the search is short enough to run on an async thread.
@@ -173,7 +173,7 @@ impl Search {
         Ok(())
     }
 
-    /// Records stored rows as the holders or rivals of keys.
+    /// Records stored rows as the holders of keys, or as conflicting with them.
     fn compare(&mut self, shard: ShardId, ids: &[RowId], inputs: &RecordBatch) -> Result<()> {
         for (id, key) in ids.iter().zip(self.rule.keys(inputs)?.rows) {
             let Some(key) = key else { continue };
@@ -191,7 +191,7 @@ impl Search {
                 if self.is_written && sought.holder.is_none() && sought.spans == key.spans {
                     sought.holder = Some(row);
                 } else if self.rule.conflicts(&sought.spans, &key.spans) {
-                    sought.rival = Some(sought.rival.map_or(row, |earlier| earlier.min(row)));
+                    sought.conflicting = Some(sought.conflicting.map_or(row, |earlier| earlier.min(row)));
                 }
             }
         }

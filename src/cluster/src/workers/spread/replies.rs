@@ -25,7 +25,7 @@ struct State {
     waiting: VecDeque<Answered>,
     outstanding: usize,
     /// Whether two calls cover the same segment, so that any reply may be the last one that is needed.
-    has_rivals: bool,
+    is_hedged: bool,
 }
 
 impl Replies {
@@ -33,7 +33,7 @@ impl Replies {
     pub(super) fn expect(&self, is_hedge: bool) {
         let mut state = self.state.lock();
         state.outstanding += 1;
-        state.has_rivals |= is_hedge;
+        state.is_hedged |= is_hedge;
     }
 
     /// Adds the outcome of a call. A failure wakes the thread immediately, because it has to ask another node.
@@ -42,7 +42,7 @@ impl Replies {
         let mut state = self.state.lock();
         state.waiting.push_back((call, reply, Instant::now()));
         state.outstanding -= 1;
-        if !is_found || state.has_rivals || state.outstanding == 0 || state.waiting.len() >= WAITING_MAX {
+        if !is_found || state.is_hedged || state.outstanding == 0 || state.waiting.len() >= WAITING_MAX {
             drop(state);
             self.ready.notify_one();
         }

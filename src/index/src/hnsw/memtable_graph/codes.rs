@@ -200,14 +200,14 @@ impl Codes {
 
     /// Returns a row as a query.
     #[inline(always)]
-    pub(super) fn asked_by(&self, row: u32) -> Asked<'_> {
+    pub(super) fn asked_by(&self, row: u32) -> QueryScorer<'_> {
         let start = self.place(row) * self.len;
         let query = self.block(row).and_then(|block| block.queries.get(start..start + self.len));
-        Asked { codes: self, query: query.unwrap_or_default(), measures: self.measures(row) }
+        QueryScorer { codes: self, query: query.unwrap_or_default(), measures: self.measures(row) }
     }
 
     /// Rounds a prepared query into `room`. Returns `None` if the codes cannot estimate its scores.
-    pub(super) fn ask<'a>(&'a self, prepared: &[f32], room: &'a mut Vec<i8>) -> Option<Asked<'a>> {
+    pub(super) fn ask<'a>(&'a self, prepared: &[f32], room: &'a mut Vec<i8>) -> Option<QueryScorer<'a>> {
         if prepared.len() != self.dim {
             return None;
         }
@@ -217,18 +217,18 @@ impl Codes {
         let measures = self.round(prepared, &mut codes).filter(says)?;
         room.clear();
         room.extend(codes.iter().map(|code| code.wrapping_sub(MIDDLE) as i8));
-        Some(Asked { codes: self, query: room, measures })
+        Some(QueryScorer { codes: self, query: room, measures })
     }
 }
 
 /// A rounded query or row, against which rows are scored.
-pub(super) struct Asked<'a> {
+pub(super) struct QueryScorer<'a> {
     codes: &'a Codes,
     query: &'a [i8],
     measures: Measures,
 }
 
-impl Asked<'_> {
+impl QueryScorer<'_> {
     #[inline(always)]
     fn score_of(&self, coded: &[u8], product: i32) -> f32 {
         let (own, behind) = (&self.measures, coded.last_chunk::<BEHIND>().unwrap_or(&[0; BEHIND]));
@@ -252,7 +252,7 @@ impl Asked<'_> {
     }
 }
 
-impl Scorer for Asked<'_> {
+impl Scorer for QueryScorer<'_> {
     #[inline(always)]
     fn score(&self, row: u32) -> f32 {
         let coded = self.codes.coded(row);

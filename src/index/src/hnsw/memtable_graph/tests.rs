@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)] // tests
 
 use super::*;
-use crate::Rival;
+use crate::Cutoff;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -104,9 +104,9 @@ fn what_others_have_ends_a_search_sooner_and_leaves_out_what_is_farther() {
     let query = rows[100].clone().unwrap();
     let score = |row| scores(Metric::L2, &query, &rows, row);
     let (nearest, met) = graph.search(&query, &wanted(10, 1_920), score).unwrap();
-    let rival =
-        Rival { score: nearest[3].score, looked_from: 0.25, rows_passed: 0, is_of_other_shards: false };
-    let effort = Effort { rival: Some(rival), ..Effort::new(60, 1) };
+    let cutoff =
+        Cutoff { score: nearest[3].score, looked_from: 0.25, rows_passed: 0, is_of_other_shards: false };
+    let effort = Effort { cutoff: Some(cutoff), ..Effort::new(60, 1) };
     let (nearer, met_then) = graph.search(&query, &Wanted { effort, ..wanted(10, 1_920) }, score).unwrap();
     assert_eq!(nearer, nearest[..4]);
     assert!(met_then < met, "{met_then} {met}");
@@ -274,19 +274,19 @@ fn deleted_rows_hide_no_others() {
         let alive = Wanted { keep: Some(&is_alive), allowed: 2_900, ..wanted(10, 3_200) };
         let truth = exact(Metric::L2, &query, &rows, 10, is_alive);
         // Other segments have farther rows, or none.
-        for rival in [
+        for cutoff in [
             None,
-            Some(Rival {
+            Some(Cutoff {
                 score: truth[9].score * 2.0,
                 looked_from: 0.25,
                 rows_passed: 0,
                 is_of_other_shards: false,
             }),
         ] {
-            let wanted = Wanted { effort: Effort { rival, ..alive.effort }, ..alive };
+            let wanted = Wanted { effort: Effort { cutoff, ..alive.effort }, ..alive };
             let found = graph.search(&query, &wanted, score).map(|(nearest, _)| nearest);
             let is_right = |nearest: &Vec<Neighbor>| *nearest == truth;
-            assert!(found.as_ref().is_none_or(is_right), "{deleted:?} {rival:?} {found:?}");
+            assert!(found.as_ref().is_none_or(is_right), "{deleted:?} {cutoff:?} {found:?}");
             assert!(found.is_some() || deleted.end == 1_300, "{deleted:?}");
         }
     }

@@ -37,7 +37,7 @@ fn walks_by_upper_halves_find_as_much_and_filters_are_exact() {
             let found = queries.iter().flatten().map(|query| {
                 let truth = exact_search(&vectors, metric, query, k, None);
                 let effort = Effort::new(ef, 1);
-                let question = Question {
+                let request = SearchRequest {
                     vectors: &vectors,
                     query,
                     k,
@@ -47,7 +47,7 @@ fn walks_by_upper_halves_find_as_much_and_filters_are_exact() {
                 };
                 let scratch = &mut scratch::Scratch::take();
                 recall(
-                    &search::with_scorer(graph, &question, scratch, &question.plan(graph)).unwrap().neighbors,
+                    &search::with_scorer(graph, &request, scratch, &request.plan(graph)).unwrap().neighbors,
                     &truth,
                 )
             });
@@ -199,13 +199,13 @@ fn a_scan_of_high_nibbles_yields_to_an_exact_one_among_near_duplicates() {
     // Another segment has rows that only the nearest of the near-duplicates beats.
     for query in rows.iter().step_by(10).take(20).flatten() {
         let nearest = exact_search(&vectors, Metric::L2, query, 2, Some(&tenth));
-        let rival = Some(crate::Rival {
+        let cutoff = Some(crate::Cutoff {
             score: nearest[1].score / 2.0,
             looked_from: 0.5,
             rows_passed: 0,
             is_of_other_shards: false,
         });
-        let found = graph.search(&vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&tenth));
+        let found = graph.search(&vectors, query, 10, Effort { cutoff, ..Effort::new(40, 1) }, Some(&tenth));
         assert_eq!(found.neighbors.first(), nearest.first());
     }
 }
@@ -220,13 +220,13 @@ fn a_scan_of_high_nibbles_finds_outliers() {
     let (vectors, tenth) = (column(DIM, &rows), RowSet::from_fn(12_000, |row| row % 10 == 0));
     let (graph, query) = (graph(&vectors, Metric::L2), rows[10].as_ref().unwrap());
     let nearest = exact_search(&vectors, Metric::L2, query, 10, Some(&tenth));
-    let rival = Some(crate::Rival {
+    let cutoff = Some(crate::Cutoff {
         score: nearest[9].score,
         looked_from: 0.5,
         rows_passed: 0,
         is_of_other_shards: false,
     });
-    let found = graph.search(&vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&tenth));
+    let found = graph.search(&vectors, query, 10, Effort { cutoff, ..Effort::new(40, 1) }, Some(&tenth));
     assert_eq!((found.neighbors, found.strategy), (nearest, Strategy::CodeScan));
 }
 
@@ -239,13 +239,13 @@ fn a_traversal_that_replaces_a_scan_finds_outliers() {
     let (vectors, third) = (column(DIM, &rows), RowSet::from_fn(12_000, |row| row % 3 == 1));
     let (graph, query) = (graph(&vectors, Metric::L2), rows[10].as_ref().unwrap());
     let nearest = exact_search(&vectors, Metric::L2, query, 10, Some(&third));
-    let rival = Some(crate::Rival {
+    let cutoff = Some(crate::Cutoff {
         score: nearest[9].score,
         looked_from: 0.5,
         rows_passed: 100_000,
         is_of_other_shards: false,
     });
-    let found = graph.search(&vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&third));
+    let found = graph.search(&vectors, query, 10, Effort { cutoff, ..Effort::new(40, 1) }, Some(&third));
     assert_eq!((found.neighbors, found.strategy), (nearest, Strategy::FilteredGraph));
 }
 

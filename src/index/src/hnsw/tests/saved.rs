@@ -19,7 +19,7 @@ fn a_continued_traversal_compares_no_node_again_and_finds_as_much() {
         for query in clustered(&mut rng, QUERIES, 32, 4).iter().flatten() {
             let saved = SavedTraversals::default();
             let search = |(k, ef), saved| {
-                let question = Question {
+                let request = SearchRequest {
                     vectors: &vectors,
                     query,
                     k,
@@ -28,9 +28,9 @@ fn a_continued_traversal_compares_no_node_again_and_finds_as_much() {
                     aids: SearchAids { gathered: None, saved },
                 };
                 // A scan would be cheaper for some of these searches.
-                let plan = plan::Plan { patience: plan::Patience::ENDLESS, ..question.plan(&graph) };
-                let question = Question { effort: Effort::new(plan.ef, 1), ..question };
-                search::with_scorer(&graph, &question, &mut question.scratch(), &plan).unwrap()
+                let plan = plan::Plan { patience: plan::Patience::ENDLESS, ..request.plan(&graph) };
+                let request = SearchRequest { effort: Effort::new(plan.ef, 1), ..request };
+                search::with_scorer(&graph, &request, &mut request.scratch(), &plan).unwrap()
             };
             let (continued, separate) =
                 (STAGES.map(|stage| search(stage, Some(&saved))), STAGES.map(|stage| search(stage, None)));

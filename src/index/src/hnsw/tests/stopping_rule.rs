@@ -136,7 +136,7 @@ fn rows_that_are_no_nodes_are_allowed_too() {
     let alive = RowSet::from_fn(5000, |row| row != 7);
     for (k, ef) in [(1, 2), (1, 1), (10, 40), (30, 40)] {
         for query in rows.iter().step_by(200).flatten() {
-            let question = Question {
+            let request = SearchRequest {
                 vectors: &vectors,
                 query,
                 k,
@@ -144,8 +144,8 @@ fn rows_that_are_no_nodes_are_allowed_too() {
                 allowed: Some(&alive),
                 aids: SearchAids::default(),
             };
-            let plan = question.plan(&graph);
-            let found = search::with_scorer(&graph, &question, &mut scratch::Scratch::take(), &plan).unwrap();
+            let plan = request.plan(&graph);
+            let found = search::with_scorer(&graph, &request, &mut scratch::Scratch::take(), &plan).unwrap();
             assert_eq!(found.neighbors.len(), k);
         }
     }

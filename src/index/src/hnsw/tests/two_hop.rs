@@ -10,7 +10,7 @@ fn walked(
     query: &[f32],
     allowed: &RowSet,
 ) -> Option<SearchOutcome> {
-    let question = Question {
+    let request = SearchRequest {
         vectors,
         query,
         k: 10,
@@ -18,10 +18,10 @@ fn walked(
         allowed: Some(allowed),
         aids: SearchAids::default(),
     };
-    let plan = question.plan(graph);
+    let plan = request.plan(graph);
     assert!(plan.two_hop);
-    let question = Question { effort: Effort::new(plan.ef, 1), ..question };
-    search::with_scorer(graph, &question, &mut scratch::Scratch::take(), &plan)
+    let request = SearchRequest { effort: Effort::new(plan.ef, 1), ..request };
+    search::with_scorer(graph, &request, &mut scratch::Scratch::take(), &plan)
 }
 
 #[test]

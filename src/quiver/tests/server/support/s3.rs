@@ -12,9 +12,9 @@ pub(crate) struct S3Server {
 
 impl S3Server {
     /// Starts the server and waits until it prints its address.
-    pub(crate) fn start(folder: &Path) -> S3Server {
+    pub(crate) fn start(directory: &Path) -> S3Server {
         let mut command = Command::new(binary());
-        command.arg(folder).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("the S3 server runs");
         let mut address = String::new();
         let mut stdout = BufReader::new(child.stdout.take().expect("piped"));

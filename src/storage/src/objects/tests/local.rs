@@ -77,7 +77,7 @@ fn of_many_who_make_an_object_one_succeeds() {
 }
 
 #[test]
-fn empty_folders_go_and_come_back() {
+fn empty_directories_go_and_come_back() {
     let (dir, objects) = open();
     for _ in 0..2 {
         objects.put("shards/1/x", b"1").unwrap();

@@ -11,14 +11,14 @@ const NODE: NodeId = NodeId(1);
 
 /// A data directory with its server.
 #[derive(Clone)]
-struct Folder {
+struct DataDirectory {
     dir: PathBuf,
     cluster: u64,
     progress: Progress,
     named: HashSet<String>,
 }
 
-impl Standpoint for Folder {
+impl Standpoint for DataDirectory {
     fn is_proven_newest(&self) -> Result<bool> {
         Ok(false)
     }
@@ -44,7 +44,7 @@ impl Standpoint for Folder {
     }
 }
 
-impl Folder {
+impl DataDirectory {
     fn append(&mut self) {
         self.progress.applied.entry(GroupId(1)).or_insert(LogIndex(0)).0 += 1;
     }
@@ -57,14 +57,18 @@ struct World {
 }
 
 impl World {
-    fn new() -> (World, Folder) {
+    fn new() -> (World, DataDirectory) {
         let root = tempfile::tempdir().unwrap();
         let store = root.path().join("store");
         let objects = Objects::local(&store, Arc::new(LossyFs::new(&store))).unwrap();
         let mut world = World { root, objects, names: 0 };
-        let folder =
-            Folder { dir: world.new_dir(), cluster: 1, progress: Progress::default(), named: HashSet::new() };
-        (world, folder)
+        let directory = DataDirectory {
+            dir: world.new_dir(),
+            cluster: 1,
+            progress: Progress::default(),
+            named: HashSet::new(),
+        };
+        (world, directory)
     }
 
     fn new_name(&mut self) -> u64 {
@@ -85,26 +89,26 @@ impl World {
         path
     }
 
-    fn copy(&mut self, folder: &Folder) -> Folder {
+    fn copy(&mut self, directory: &DataDirectory) -> DataDirectory {
         let dir = self.new_dir();
-        if folder.dir.join(HISTORY_FILE).exists() {
-            std::fs::copy(folder.dir.join(HISTORY_FILE), dir.join(HISTORY_FILE)).unwrap();
+        if directory.dir.join(HISTORY_FILE).exists() {
+            std::fs::copy(directory.dir.join(HISTORY_FILE), dir.join(HISTORY_FILE)).unwrap();
         }
-        Folder { dir, ..folder.clone() }
+        DataDirectory { dir, ..directory.clone() }
     }
 
     fn stored(&self) -> HashSet<String> {
         self.objects.list("shards").unwrap().into_iter().map(|object| object.path).collect()
     }
 
-    fn ledger(&self, folder: &Folder) -> Ledger {
-        Ledger::open(self.objects.clone(), &folder.dir, folder.cluster, NODE).unwrap()
+    fn ledger(&self, directory: &DataDirectory) -> Ledger {
+        Ledger::open(self.objects.clone(), &directory.dir, directory.cluster, NODE).unwrap()
     }
 
     /// Writes a record. Returns the ledger if the store accepts the directory.
-    fn record(&self, folder: &Folder) -> Option<Ledger> {
-        let mut ledger = self.ledger(folder);
-        match ledger.record(folder).unwrap() {
+    fn record(&self, directory: &DataDirectory) -> Option<Ledger> {
+        let mut ledger = self.ledger(directory);
+        match ledger.record(directory).unwrap() {
             Recorded::Written => Some(ledger),
             Recorded::Overtaken(_) => None,
             Recorded::Unwritten(error) => panic!("{error}"),
@@ -112,11 +116,11 @@ impl World {
     }
 
     /// Collects garbage as a leader does. Returns whether the store accepts the directory.
-    fn sweep(&self, folder: &Folder) -> bool {
+    fn sweep(&self, directory: &DataDirectory) -> bool {
         let listed = self.stored();
-        let Some(ledger) = self.record(folder) else { return false };
+        let Some(ledger) = self.record(directory) else { return false };
         let garbage =
-            listed.iter().filter(|path| !folder.named.contains(*path) && !ledger.kept.contains(*path));
+            listed.iter().filter(|path| !directory.named.contains(*path) && !ledger.kept.contains(*path));
         garbage.for_each(|path| self.objects.delete(path).unwrap());
         true
     }
@@ -125,37 +129,37 @@ impl World {
 fn run(seed: u64) {
     let (mut dice, (mut world, first)) = (Dice::new(seed), World::new());
     assert!(world.sweep(&first));
-    let (mut folders, mut newest, mut set_aside) = (vec![first], 0, HashSet::new());
+    let (mut directories, mut newest, mut set_aside) = (vec![first], 0, HashSet::new());
     for _ in 0..60 {
-        let at = if dice.chance(50) { newest } else { dice.below(folders.len() as u64) as usize };
-        let mut folder = folders[at].clone();
+        let at = if dice.chance(50) { newest } else { dice.below(directories.len() as u64) as usize };
+        let mut directory = directories[at].clone();
         let is_accepted = match dice.below(10) {
             // Commits, and the elections of starts that are refused, do not contact the store.
             0 | 1 => {
-                folder.append();
+                directory.append();
                 None
             }
             2 | 3 => {
-                folders.push(world.copy(&folder));
+                directories.push(world.copy(&directory));
                 None
             }
             // A flush or a merge. The server may die before its publish, and does nothing after it.
             4..=6 => {
                 let object = world.new_object();
-                let is_accepted = world.record(&folder).is_some();
+                let is_accepted = world.record(&directory).is_some();
                 if is_accepted && dice.chance(80) {
-                    folder.named.retain(|_| seed.is_multiple_of(2));
-                    folder.named.insert(object);
-                    folder.append();
+                    directory.named.retain(|_| seed.is_multiple_of(2));
+                    directory.named.insert(object);
+                    directory.append();
                 }
                 Some(is_accepted)
             }
-            7 | 8 => Some(world.sweep(&folder)),
+            7 | 8 => Some(world.sweep(&directory)),
             _ => {
-                set_aside.extend(world.stored().difference(&folder.named).cloned());
-                folder.cluster = world.new_name();
-                let missing = world.ledger(&folder).take_over(&folder).unwrap().missing;
-                folder.named.retain(|path| !missing.contains(path));
+                set_aside.extend(world.stored().difference(&directory.named).cloned());
+                directory.cluster = world.new_name();
+                let missing = world.ledger(&directory).take_over(&directory).unwrap().missing;
+                directory.named.retain(|path| !missing.contains(path));
                 Some(true)
             }
         };
@@ -164,9 +168,9 @@ fn run(seed: u64) {
             Some(false) => assert_ne!(at, newest, "the newest history is refused"),
             None => {}
         }
-        folders[at] = folder;
+        directories[at] = directory;
         let stored = world.stored();
-        assert!(folders[newest].named.is_subset(&stored), "the newest history lacks objects");
+        assert!(directories[newest].named.is_subset(&stored), "the newest history lacks objects");
         assert!(set_aside.is_subset(&stored), "objects that a recovery set aside were deleted");
     }
 }
@@ -178,41 +182,41 @@ fn simulation_of_copied_folders_loses_no_object_of_the_newest_history() {
 
 #[test]
 fn a_copy_is_refused_after_a_publish_however_long_its_own_log_grows() {
-    let (mut world, mut folder) = World::new();
-    assert!(world.sweep(&folder));
-    let mut copy = world.copy(&folder);
+    let (mut world, mut directory) = World::new();
+    assert!(world.sweep(&directory));
+    let mut copy = world.copy(&directory);
     let object = world.new_object();
-    world.record(&folder).unwrap();
-    folder.named.insert(object);
+    world.record(&directory).unwrap();
+    directory.named.insert(object);
     (0..100).for_each(|_| copy.append());
     assert!(!world.sweep(&copy));
     assert!(world.ledger(&copy).loss(&copy).unwrap().is_some());
-    assert!(world.sweep(&folder));
-    assert_eq!(world.stored(), folder.named);
+    assert!(world.sweep(&directory));
+    assert_eq!(world.stored(), directory.named);
 }
 
 #[test]
 fn a_crash_between_receipt_and_record_leaves_a_folder_that_is_accepted() {
-    let (world, folder) = World::new();
-    let mut ledger = world.record(&folder).unwrap();
+    let (world, directory) = World::new();
+    let mut ledger = world.record(&directory).unwrap();
     let newest = ledger.written.clone().unwrap();
     ledger.receipt.prepare(newest.number + 1, newest.token).unwrap();
-    assert!(world.sweep(&folder));
+    assert!(world.sweep(&directory));
 }
 
 #[test]
 fn a_store_without_records_keeps_unknown_objects_and_refuses_a_folder_that_misses_some() {
-    let (mut world, mut folder) = World::new();
+    let (mut world, mut directory) = World::new();
     let later = world.new_object();
-    let mut older = world.copy(&folder);
+    let mut older = world.copy(&directory);
     older.named.insert("shards/1/merged-away".to_owned());
     assert!(!world.sweep(&older));
-    folder.named.insert(world.new_object());
-    assert!(world.sweep(&folder));
+    directory.named.insert(world.new_object());
+    assert!(world.sweep(&directory));
     world.new_object();
-    assert!(world.sweep(&folder));
-    folder.named.insert(later);
-    assert_eq!(world.stored(), folder.named);
+    assert!(world.sweep(&directory));
+    directory.named.insert(later);
+    assert_eq!(world.stored(), directory.named);
 }
 
 #[test]

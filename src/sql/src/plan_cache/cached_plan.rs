@@ -36,7 +36,7 @@ const LONG_ARRAY_BYTES: usize = 8 << 10;
 
 /// The cached plan of a query.
 #[derive(Debug, Default)]
-pub(crate) struct KeptPlan {
+pub(crate) struct CachedPlan {
     state: Mutex<State>,
     kept: AtomicU64,
     made: AtomicU64,
@@ -88,7 +88,7 @@ enum Miss {
     NeedsCustomPlan,
 }
 
-impl KeptPlan {
+impl CachedPlan {
     /// Runs a query with the cached plan. Returns `None` if no cached plan suits this execution.
     pub(crate) fn run_at_hand(
         self: &Arc<Self>,
@@ -212,7 +212,7 @@ impl KeptPlan {
 
 /// Holds the plan during an execution and returns it to the cache on drop.
 struct PlanGuard {
-    home: Arc<KeptPlan>,
+    home: Arc<CachedPlan>,
     kept: Option<Box<Kept>>,
     /// Whether planning found that the query cannot have a generic plan.
     refused: bool,

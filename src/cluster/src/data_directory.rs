@@ -31,7 +31,7 @@ const PARTS: [&str; 2] = ["raft", "checkpoints"];
 
 /// A locked data directory.
 #[derive(Debug)]
-pub(crate) struct Folder {
+pub(crate) struct DataDirectory {
     dir: PathBuf,
     pub(crate) node: NodeId,
     /// The number of groups, including the meta group. It is 0 until the first start is complete.
@@ -49,9 +49,9 @@ pub(crate) struct Joined {
     pub(crate) replica: ReplicaId,
 }
 
-impl Folder {
+impl DataDirectory {
     /// Opens or creates the directory, and locks it against a second process.
-    pub(crate) fn open(dir: &Path) -> Result<Folder> {
+    pub(crate) fn open(dir: &Path) -> Result<DataDirectory> {
         std::fs::create_dir_all(dir).map_err(|cause| cannot("create data directory", dir, cause))?;
         let lock = lock(dir)?;
         let path = dir.join("VERSION");
@@ -71,14 +71,14 @@ impl Folder {
             }
             Err(cause) => return Err(cannot("read", &path, cause)),
         };
-        Ok(Folder { dir: dir.to_owned(), node, groups, joined, lock })
+        Ok(DataDirectory { dir: dir.to_owned(), node, groups, joined, lock })
     }
 
-    /// Creates a new directory for a node that already has an id. It can be opened once [`Folder::set_groups`] has been called.
-    pub(crate) fn make(dir: &Path, node: NodeId) -> Result<Folder> {
+    /// Creates a new directory for a node that already has an id. It can be opened once [`DataDirectory::set_groups`] has been called.
+    pub(crate) fn make(dir: &Path, node: NodeId) -> Result<DataDirectory> {
         std::fs::create_dir_all(dir).map_err(|cause| cannot("create data directory", dir, cause))?;
         let lock = lock(dir)?;
-        Ok(Folder { dir: dir.to_owned(), node, groups: 0, joined: None, lock })
+        Ok(DataDirectory { dir: dir.to_owned(), node, groups: 0, joined: None, lock })
     }
 
     /// Frees the disk space that is reserved for the log.
@@ -294,60 +294,60 @@ mod tests {
     #[test]
     fn a_second_process_a_newer_format_and_damage_are_refused_by_name() {
         let dir = tempfile::tempdir().unwrap();
-        let mut folder = Folder::open(dir.path()).unwrap();
-        assert_eq!(Folder::open(dir.path()).unwrap_err().state(), SqlState::OBJECT_IN_USE);
-        folder.set_groups(3).unwrap();
-        let node = folder.node;
-        drop(folder);
-        let folder = Folder::open(dir.path()).unwrap();
-        assert_eq!((folder.node, folder.groups), (node, 3));
-        drop(folder);
+        let mut directory = DataDirectory::open(dir.path()).unwrap();
+        assert_eq!(DataDirectory::open(dir.path()).unwrap_err().state(), SqlState::OBJECT_IN_USE);
+        directory.set_groups(3).unwrap();
+        let node = directory.node;
+        drop(directory);
+        let directory = DataDirectory::open(dir.path()).unwrap();
+        assert_eq!((directory.node, directory.groups), (node, 3));
+        drop(directory);
         let path = dir.path().join("VERSION");
         let text = std::fs::read_to_string(&path).unwrap();
         std::fs::write(&path, text.replace("groups 3", "groups 4")).unwrap();
-        assert_eq!(Folder::open(dir.path()).unwrap_err().state(), SqlState::DATA_CORRUPTED);
+        assert_eq!(DataDirectory::open(dir.path()).unwrap_err().state(), SqlState::DATA_CORRUPTED);
         std::fs::write(&path, text.replace("format 1", "format 3")).unwrap();
-        let error = Folder::open(dir.path()).unwrap_err();
+        let error = DataDirectory::open(dir.path()).unwrap_err();
         assert!(error.message().contains("has format 3"), "{error}");
     }
 
     #[test]
     fn a_node_that_has_joined_remembers_where() {
         let dir = tempfile::tempdir().unwrap();
-        let mut folder = Folder::open(dir.path()).unwrap();
-        assert_eq!(folder.cluster(), folder.node.0);
+        let mut directory = DataDirectory::open(dir.path()).unwrap();
+        assert_eq!(directory.cluster(), directory.node.0);
         let joined = Joined { cluster: 77, replica: ReplicaId(3) };
-        folder.set_joined(joined).unwrap();
-        folder.set_groups(3).unwrap();
-        drop(folder);
-        let folder = Folder::open(dir.path()).unwrap();
-        assert_eq!((folder.cluster(), folder.joined, folder.groups), (77, Some(joined), 3));
+        directory.set_joined(joined).unwrap();
+        directory.set_groups(3).unwrap();
+        drop(directory);
+        let directory = DataDirectory::open(dir.path()).unwrap();
+        assert_eq!((directory.cluster(), directory.joined, directory.groups), (77, Some(joined), 3));
     }
 
     #[test]
     fn a_folder_that_begins_anew_is_the_old_one_until_it_is_done() {
         let dir = tempfile::tempdir().unwrap();
-        let mut folder = Folder::open(dir.path()).unwrap();
-        folder.set_groups(3).unwrap();
-        std::fs::create_dir_all(folder.raft()).unwrap();
-        std::fs::create_dir_all(folder.objects()).unwrap();
-        let (old, new, joined) = (folder.node, new_node(), Joined { cluster: 7, replica: ReplicaId(4) });
-        folder.begin_anew(new, joined).unwrap();
-        assert!(!folder.raft().exists() && folder.objects().exists());
-        drop(folder);
-        let folder = Folder::open(dir.path()).unwrap();
-        assert_eq!((folder.node, folder.groups, folder.joined), (new, 0, Some(joined)));
-        assert!(!folder.raft().exists());
+        let mut directory = DataDirectory::open(dir.path()).unwrap();
+        directory.set_groups(3).unwrap();
+        std::fs::create_dir_all(directory.raft()).unwrap();
+        std::fs::create_dir_all(directory.objects()).unwrap();
+        let (old, new, joined) = (directory.node, new_node(), Joined { cluster: 7, replica: ReplicaId(4) });
+        directory.begin_anew(new, joined).unwrap();
+        assert!(!directory.raft().exists() && directory.objects().exists());
+        drop(directory);
+        let directory = DataDirectory::open(dir.path()).unwrap();
+        assert_eq!((directory.node, directory.groups, directory.joined), (new, 0, Some(joined)));
+        assert!(!directory.raft().exists());
         // Simulates a power failure before the last step.
         write(dir.path(), old, 3, None).unwrap();
-        drop(folder);
-        assert!(Folder::open(dir.path()).unwrap().raft().exists());
+        drop(directory);
+        assert!(DataDirectory::open(dir.path()).unwrap().raft().exists());
     }
 
     #[test]
     fn a_folder_of_something_else_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("thesis.tex"), "x").unwrap();
-        assert!(Folder::open(dir.path()).unwrap_err().detail().unwrap().contains("thesis.tex"));
+        assert!(DataDirectory::open(dir.path()).unwrap_err().detail().unwrap().contains("thesis.tex"));
     }
 }

@@ -17,37 +17,37 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// Returns the replacements for DataFusion's functions. `sized` holds those that already reserve memory, which run in pieces too.
-pub fn steady(memory: &Arc<MemoryBudget>, sized: Vec<Arc<ScalarUDF>>) -> Vec<Arc<ScalarUDF>> {
+pub fn paced(memory: &Arc<MemoryBudget>, sized: Vec<Arc<ScalarUDF>>) -> Vec<Arc<ScalarUDF>> {
     use datafusion::functions::{crypto, encoding, string, unicode};
     let is_sized = |function: &Arc<ScalarUDF>| sized.iter().any(|sized| sized.name() == function.name());
     let plain = [string::functions(), unicode::functions(), crypto::functions(), encoding::functions()];
     let plain = plain.into_iter().flatten().filter(|function| !is_sized(function)).collect::<Vec<_>>();
-    let steady = |inner| Steady { inner, memory: memory.clone(), pace: Pace::default() };
-    plain.into_iter().chain(sized).map(|inner| Arc::new(ScalarUDF::new_from_impl(steady(inner)))).collect()
+    let paced = |inner| Paced { inner, memory: memory.clone(), pace: Pace::default() };
+    plain.into_iter().chain(sized).map(|inner| Arc::new(ScalarUDF::new_from_impl(paced(inner)))).collect()
 }
 
 #[derive(Debug)]
-struct Steady {
+struct Paced {
     inner: Arc<ScalarUDF>,
     memory: Arc<MemoryBudget>,
     pace: Pace,
 }
 
-impl PartialEq for Steady {
+impl PartialEq for Paced {
     fn eq(&self, other: &Self) -> bool {
         self.inner == other.inner
     }
 }
 
-impl Eq for Steady {}
+impl Eq for Paced {}
 
-impl Hash for Steady {
+impl Hash for Paced {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.inner.hash(state);
     }
 }
 
-impl ScalarUDFImpl for Steady {
+impl ScalarUDFImpl for Paced {
     fn name(&self) -> &str {
         self.inner.name()
     }

@@ -1,7 +1,7 @@
 //! Makes a temporary copy of a data directory's log, on which `quiver recover` finds out what it would lose before it changes
 //! anything.
 
-use super::{Folder, PARTS, cannot};
+use super::{DataDirectory, PARTS, cannot};
 use quiver_base::Result;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -23,14 +23,14 @@ impl Drop for Rehearsal {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
             tracing::warn!(
-                %error, folder = %self.0.display(),
+                %error, directory = %self.0.display(),
                 "recovery: could not remove a temporary copy of the Raft log; you can delete the directory"
             );
         }
     }
 }
 
-impl Folder {
+impl DataDirectory {
     /// Copies everything except the objects and the cache. Replaces a copy that a crash has left behind.
     pub(crate) fn copy_for_rehearsal(&self) -> Result<Rehearsal> {
         let rehearsal = Rehearsal(self.dir.join(NAME));

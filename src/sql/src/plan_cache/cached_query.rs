@@ -1,6 +1,6 @@
 //! A query of a statement together with its cached plan.
 
-use super::{Caller, KeptPlan};
+use super::{CachedPlan, Caller};
 use crate::conform::conform_rows;
 use datafusion::common::ScalarValue;
 use quiver_analyzer::bind::BoundQuery;
@@ -11,18 +11,18 @@ use std::sync::Arc;
 
 /// An analysed query that gets a generic plan if it runs again.
 #[derive(Clone, Debug)]
-pub(crate) struct KeptQuery {
+pub(crate) struct CachedQuery {
     bound: BoundQuery,
-    pub kept: Arc<KeptPlan>,
+    pub kept: Arc<CachedPlan>,
 }
 
-impl From<BoundQuery> for KeptQuery {
-    fn from(bound: BoundQuery) -> KeptQuery {
-        KeptQuery { bound, kept: Arc::default() }
+impl From<BoundQuery> for CachedQuery {
+    fn from(bound: BoundQuery) -> CachedQuery {
+        CachedQuery { bound, kept: Arc::default() }
     }
 }
 
-impl Deref for KeptQuery {
+impl Deref for CachedQuery {
     type Target = BoundQuery;
 
     fn deref(&self) -> &BoundQuery {
@@ -30,7 +30,7 @@ impl Deref for KeptQuery {
     }
 }
 
-impl KeptQuery {
+impl CachedQuery {
     /// Starts the query. Its rows have the types of its schema.
     pub(crate) async fn rows(
         &self,
