@@ -250,7 +250,8 @@ pub struct Registered {
 impl Drop for Registered {
     fn drop(&mut self) {
         self.info.interrupt.set_socket(None);
-        // Other sessions may still hold a reference to this one for a moment. Release its locks now, so that they need not wait.
+        // Other sessions may hold a reference to this one for a moment longer. Release its locks now, so that none waits for
+        // them.
         if let Ok(mut advisory) = self.info.advisory.try_lock() {
             advisory.back_to(0);
             advisory.unlock_all();

@@ -147,7 +147,7 @@ pub struct Database {
     pub connection_limit: i32,
     /// Whether anybody may connect.
     pub allow_connections: bool,
-    /// Whether the database is marked as a template. The flag is stored and displayed.
+    /// Whether the database is a template. Roles other than its owner may then copy it, and it cannot be dropped.
     pub is_template: bool,
     /// The default settings of all sessions in the database, regardless of their role.
     pub settings: Vec<DefaultSetting>,
@@ -297,8 +297,8 @@ pub struct Column {
     /// COLLATE, or the collation of its domain, unless it is the default: `Collation::stored_form` of `quiver_types`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<String>,
-    /// Whether it was declared with the row type of a table or a view, which restricts the changes of that relation. A column
-    /// that got such a type from a query does not, because released versions accept those changes.
+    /// Whether the column was declared with the row type of a table or a view, which restricts changes to that relation. It is
+    /// false for a column that got such a type from a query, because released versions accept those changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub declares_row_type: bool,
 }

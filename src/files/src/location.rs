@@ -71,8 +71,8 @@ impl Location {
         }
     }
 
-    /// The files that it matches, or the data files below it if it is a directory, sorted by name; 58P01 if there is none.
-    /// Blocks.
+    /// Returns the files that this location matches, or the data files below it if it is a directory, sorted by name. Fails with
+    /// 58P01 if there are none. This method blocks.
     pub fn find(&self) -> Result<Vec<Input>> {
         let mut found = match self {
             Location::Local(path) if path.to_string_lossy().contains('*') => self.matching_paths(path)?,

@@ -167,7 +167,7 @@ fn array_fill() -> Function {
     )
 }
 
-/// PostgreSQL's limit on the number of items in an array (`MaxArraySize`).
+/// PostgreSQL's limit on the number of items in an array (`MaxArraySize`). It keeps the items from exhausting memory.
 const MAX_ITEMS: i32 = 134_217_727;
 
 fn item_count(length: i32) -> Result<usize> {

@@ -221,7 +221,7 @@ pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     })
 }
 
-/// Converts a binary sort key to a text of digits, because the bounds of a window frame need text or a number.
+/// Encodes a binary sort key as text with the same order, because the bounds of a window frame need text or a number.
 pub fn frame_key(expr: Expr) -> Expr {
     match &expr {
         Expr::ScalarFunction(function)

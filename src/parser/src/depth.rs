@@ -59,8 +59,8 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
 }
 
 /// Makes long chains of OR shallower by putting runs of their operands in parentheses. ORMs write such a chain to load rows by
-/// composite keys. No operator binds more weakly than OR, so what stands between two of them in one expression is an expression
-/// too.
+/// composite keys. No operator binds more weakly than OR, so the tokens between two ORs of one expression are a complete
+/// expression.
 pub(super) fn group_alternatives(tokens: &mut Vec<TokenWithSpan>) -> &[TokenWithSpan] {
     use Keyword::{CASE, END};
     // For each open parenthesis or CASE, the positions of the ORs since the last group or the start of the expression.
@@ -158,7 +158,7 @@ impl Level {
         (self.logical, self.most_computed) = (0, 0);
     }
 
-    /// Ends this level, and returns the enclosing one with this level's depth added.
+    /// Ends this level, and returns the enclosing one with this level's depth and subquery nesting recorded in it.
     fn close(mut self, mut outer: Level) -> Result<Level> {
         outer.inner = outer.inner.max(self.depth()? + 1);
         let subqueries = self.subqueries + usize::from(self.is_query && !self.in_table);

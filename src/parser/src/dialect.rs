@@ -188,7 +188,7 @@ impl Dialect for Bounded {
         Some(between.map(|between| if either_way { in_either_order(between) } else { between }))
     }
 
-    // With the PostgreSQL dialect's answer, every argument would be parsed twice, and that of a nested call four times.
+    // If this were true, as in the PostgreSQL dialect, each argument would be parsed twice, or four times in a nested call.
     fn supports_named_fn_args_with_expr_name(&self) -> bool {
         false
     }

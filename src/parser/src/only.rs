@@ -96,7 +96,7 @@ pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) -> Vec<Location> {
             while is(at + 1, &Token::Period) && is_name(at + 2) {
                 at += 2;
             }
-            // ONLY together with `*` is a syntax error, so that star stays.
+            // ONLY together with `*` is a syntax error, so the star is left for the parser to reject.
             if is(at + 1, &Token::Mul) && !is_only {
                 taken.push(at + 1);
                 at += 1;

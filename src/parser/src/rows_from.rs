@@ -30,8 +30,8 @@ pub(super) fn as_calls(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_solid = |token: &&TokenWithSpan| !matches!(token.token, Token::Whitespace(_));
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     let (mut level, mut around) = (Level::Other, Vec::new());
-    // `opens`: what a parenthesis would enclose here. `is_first`: nothing but a parenthesis or a comma came since the last item
-    // of a list.
+    // `opens` is the level that a parenthesis would open here. `is_first` is true if the previous token was an opening
+    // parenthesis or a comma, so that this token starts a list item.
     let (mut opens, mut is_first) = (Level::Other, false);
     for (at, token) in tokens.iter().enumerate() {
         let mut token = token.clone();

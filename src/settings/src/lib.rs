@@ -429,8 +429,8 @@ impl Settings {
         }
     }
 
-    /// The schemas to look in, in order; `"$user"` already replaced, pg_catalog not added. Schemas that do not exist are among
-    /// them.
+    /// The search path, in order, with `"$user"` replaced and without the implicit pg_catalog. It may name schemas that do not
+    /// exist.
     pub fn search_path(&self) -> Vec<String> {
         self.read(|read| read.search_path.clone())
     }

@@ -50,8 +50,8 @@ impl Settings {
 
 impl State {
     /// Resolves one of the session's role names. Renaming or dropping a role never gives its open sessions the privileges of
-    /// another role. The server's own sessions, and a name that is no role, which loopback lets in, act as the bootstrap
-    /// superuser.
+    /// another role. The server's own sessions act as the bootstrap superuser, and so does a loopback client that has logged in
+    /// with a name that is not a role.
     fn role_named(&self, catalog: &Catalog, name: &str) -> u32 {
         match (self.user == name).then(|| self.login_role.unwrap_or(BOOTSTRAP_ROLE)) {
             Some(BOOTSTRAP_ROLE) => catalog.role(name).map_or(BOOTSTRAP_ROLE, |role| role.id),

@@ -69,8 +69,8 @@ impl Zone {
         }
     }
 
-    /// What the zone's time is called at an instant, such as `CEST`. The time zone database calls many zones by their offset, as
-    /// in `+0545`.
+    /// The zone's abbreviation at an instant, such as `CEST`. For many zones the time zone database uses the offset, as in
+    /// `+0545`.
     pub fn abbreviation_at(self, instant_us: i64) -> String {
         match self {
             Zone::Named(zone) => tabulated_offset(zone, instant_us)

@@ -187,8 +187,8 @@ pub fn type_len(ty: &SqlType) -> i16 {
     }
 }
 
-/// atttypmod: vector(n), bit(n) and their like are n, varchar(n) and char(n) are n + 4, numeric(p, s) as PostgreSQL packs it,
-/// else -1.
+/// The type's atttypmod: n for vector(n), bit(n) and similar types, n + 4 for varchar(n) and char(n), and PostgreSQL's packed
+/// form for numeric(p, s) and intervals. A time type has its precision, and a type without a modifier has -1.
 pub fn type_modifier(ty: &SqlType) -> i32 {
     match ty {
         SqlType::Vector(Some(dim)) | SqlType::Halfvec(Some(dim)) => i32::from(*dim),

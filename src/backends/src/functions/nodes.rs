@@ -32,7 +32,8 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     ]
 }
 
-/// Resolves the result type of a function that takes a node id and at most `most` arguments. Other counts fail with 42883.
+/// Resolves the result type of a function with 1 to `most` arguments, the first being a node's number. Any other count of
+/// arguments fails with 42883.
 fn of_node(name: &'static str, most: usize) -> impl Fn(&[SqlType]) -> Result<SqlType> {
     move |types| {
         if (1..=most).contains(&types.len()) {
@@ -44,7 +45,7 @@ fn of_node(name: &'static str, most: usize) -> impl Fn(&[SqlType]) -> Result<Sql
     }
 }
 
-/// Calls a closure for the node id in each row. The second SQL argument defaults to true.
+/// Calls a closure for the node number in each row. The second SQL argument defaults to true.
 fn each(
     context: &FunctionContext,
     args: &Args<'_>,

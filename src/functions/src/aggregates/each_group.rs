@@ -45,7 +45,7 @@ pub fn for_one_group(call: &AggregateFunctionExpr) -> &AggregateFunctionExpr {
     call.fun().inner().downcast_ref::<EachGroup>().map_or(call, |each| &each.call)
 }
 
-/// Wraps an aggregate call, which creates the accumulators itself.
+/// Wraps an aggregate call so that it supports many groups. The wrapped call creates the accumulators.
 #[derive(Debug)]
 struct EachGroup {
     call: Arc<AggregateFunctionExpr>,

@@ -22,7 +22,7 @@ pub(crate) const HOUR_US: i64 = 3_600_000_000;
 /// A point in time or an interval, split into its fields.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Parts {
-    /// The calendar year.
+    /// The astronomical year, in which 0 is 1 BC. For an interval, its whole years.
     pub(crate) year: i64,
     /// The month, from 1 to 12. For an interval, the months that remain after whole years.
     pub(crate) month: i64,

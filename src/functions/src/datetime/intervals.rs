@@ -57,7 +57,7 @@ fn justify_hours([months, days, ns]: Wide) -> Wide {
     same_sign_time([months, days + ns / DAY_NS, ns % DAY_NS])
 }
 
-/// Converts each 30 days to a month, and gives months and days the same sign.
+/// Converts each 30 days to a month, and gives months and days the same sign. Without days, the sign of the time counts.
 fn justify_days([months, days, ns]: Wide) -> Wide {
     let (months, days) = (months + days / 30, days % 30);
     match (months.signum(), if days == 0 { ns.signum() } else { days.signum() }) {

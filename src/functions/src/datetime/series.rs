@@ -16,7 +16,7 @@ use quiver_types::calendar::{
 use quiver_types::{CastContext, CastStyle, cast_array};
 use std::sync::Arc;
 
-/// The maximum number of items in one list. In FROM, integer series are streamed instead.
+/// The maximum number of 8-byte items that one call generates for all its rows. In FROM, integer series are streamed instead.
 const LIMIT: usize = 50_000_000;
 
 pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {

@@ -148,7 +148,7 @@ fn equal(a: &Json, b: &Json) -> bool {
 mod tests {
     use super::*;
 
-    /// Tests every pair of documents, in both directions.
+    /// For every pair of documents, the test on their text agrees with the test on their trees.
     #[test]
     fn documents_contain_what_their_trees_contain() -> Result<()> {
         let documents = [

@@ -174,7 +174,7 @@ fn number_to_char(number: &str, format: &str, digits: Option<usize>) -> Result<S
         let negative = negative && (whole != "0" || fraction.bytes().any(|digit| digit != b'0'));
         return Ok(Writer::new(&template, negative, before, after, whole, fraction).write());
     };
-    // Digits beyond the float's precision are omitted, and a negative value may round to zero.
+    // Digits beyond the float's precision are omitted. A negative value keeps its sign even if it rounds to zero.
     let value: f64 = number.parse().unwrap_or(0.0);
     let known = digits.saturating_sub(format!("{:.0}", value.abs()).len());
     let shown = format!("{value:.places$}", places = after.min(known) + template.shift);

@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
                 Part::Ordinal { .. } => self.other(2),
                 Part::Currency => self.other(1),
                 Part::Sign => {}
-                // Literal text in the template skips any characters.
+                // Literal text skips the same number of input characters, whether or not they match it.
                 Part::Text(text) => self.at += text.chars().count(),
             }
         }

@@ -27,7 +27,8 @@ pub(super) fn scope(node: &Node) -> Scope {
     }
 }
 
-/// Translates an expression for the engine. Unsupported constructs are left out, as are word boundaries unless `has_words`.
+/// Translates an expression for the engine. A back reference becomes its group's pattern. Lookaround constraints are left out, as
+/// are word boundaries unless `has_words`.
 pub(super) fn engine_form(node: &Node, has_words: bool, groups: &[Option<&Node>]) -> Hir {
     let inside = |node: &Node| engine_form(node, has_words, groups);
     match node {

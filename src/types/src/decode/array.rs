@@ -10,8 +10,8 @@ pub fn has_sub_arrays(text: &str) -> bool {
     text.split_once('{').is_some_and(|(_, items)| items.trim_start_matches(is_space).starts_with('{'))
 }
 
-/// Reads `{1,NULL,"a b"}`, appends the items and returns the dimensions. What is wrong with the braces is found before what is
-/// wrong with an item.
+/// Reads `{1,NULL,"a b"}`, appends the items and returns the dimensions. An error in the braces takes precedence over an invalid
+/// item.
 pub(super) fn parse_array(text: &str, items: &mut ColumnBuilder, style: &InputStyle) -> Result<Vec<i32>> {
     let nested = matches!(items.ty(), SqlType::Array(_));
     let mut reader = Items {

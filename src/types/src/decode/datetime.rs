@@ -150,7 +150,7 @@ impl Fields {
                     });
                     let error = || zone.map_or_else(|| invalid(type_name, text), unknown_zone);
                     let after = fields.word(rest, style).ok_or_else(error)?;
-                    // A known word may be only a prefix of the token, as in `now-ish`.
+                    // The word that was recognised may be just the start of a longer token, as in `now-ish`.
                     let unread = zone.and_then(|zone| zone.get(rest.len() - after.len()..));
                     if unread.is_some_and(|it| it.bytes().any(|byte| byte.is_ascii_alphabetic()))
                         && !fields.has_date()

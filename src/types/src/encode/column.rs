@@ -22,8 +22,8 @@ use std::sync::Arc;
 
 /// Names behind oids, for regclass, regproc and regnamespace values.
 pub trait ObjectNames: fmt::Debug + Send + Sync {
-    /// The name as PostgreSQL prints it (schema-qualified if it is not in the search path, quoted if needed); `None`: the number
-    /// is printed.
+    /// The name as PostgreSQL prints it: quoted if necessary, and qualified if its schema is not in the search path. For `None`,
+    /// the oid is printed as a number.
     fn name(&self, ty: &SqlType, oid: i64) -> Option<String>;
 }
 

@@ -1,7 +1,7 @@
 //! The text of a float: the fewest digits that read back as the same value, in PostgreSQL's notation.
 //!
 //! PostgreSQL finds the same digits with another algorithm, Ryū. A decimal that lies exactly half way to the next float (`3e10`
-//! as a float4) is printed as released versions print it, although PostgreSQL takes a longer one.
+//! as a float4) is printed as released versions of Quiver print it, although PostgreSQL prints more digits.
 
 /// Appends a float4.
 pub fn put_float4(value: f32, out: &mut Vec<u8>) {

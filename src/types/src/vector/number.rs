@@ -85,8 +85,8 @@ fn plain_decimal(bytes: &[u8], start: usize) -> Option<(usize, f32)> {
     (from_halfway > 8).then_some((point + 1 + digits, wide as f32))
 }
 
-/// The value of the digits at the start of eight characters, as if zeros followed them, and their number. There are none unless
-/// the number `goes_on` here.
+/// Parses the leading digits of eight characters. Returns their value, padded with trailing zeros to eight digits, and their
+/// count. Both are zero unless `goes_on` says that the number continues into these characters.
 #[inline(always)]
 fn leading_digits(characters: [u8; 8], goes_on: bool) -> (u64, usize) {
     const EACH_BYTE: u64 = 0x0101_0101_0101_0101;
