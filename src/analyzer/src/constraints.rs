@@ -1,5 +1,5 @@
-//! Checks of foreign keys and exclusion constraints, and AFTER triggers, that wait for the end of their statement or transaction,
-//! and what SET CONSTRAINTS says of them. Does not know how they are done.
+//! Queues the foreign key checks, exclusion checks and AFTER triggers that wait for the end of their statement or transaction,
+//! and holds the modes of SET CONSTRAINTS. Other modules run them.
 
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use hashbrown::HashMap;

@@ -42,7 +42,7 @@ pub use table_options::{
     replica_identity_key, type_storage,
 };
 
-/// The columns of a table that have not been dropped, in order.
+/// The columns of a table that have not been dropped, in order. A row of the table consists of exactly these.
 pub fn live_columns(table: &Table) -> Vec<&Column> {
     table.columns.iter().filter(|column| !column.dropped).collect()
 }

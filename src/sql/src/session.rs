@@ -291,5 +291,5 @@ fn in_query(error: Error, query: &str, offset: usize) -> Error {
     }
 }
 
-/// The result of [`Session`] methods that may end the connection. The error has been reported to the client.
+/// The result of handling a message. The message loop reports an error to the client, unless the error ends the session.
 type Flow = Result<()>;

@@ -150,8 +150,8 @@ fn with_columns(arm: AnalyzedQuery, names: &[String]) -> Result<AnalyzedQuery> {
     })
 }
 
-/// Two operands, of which a computed array of `varchar` values has that type again if the other one has it. As in released
-/// versions, such an array is `text[]` elsewhere, and so can also be compared with a `text[]`.
+/// Gives a computed array of `varchar` values the type `varchar[]` if the other operand has that type. As in released versions,
+/// such an array is `text[]` elsewhere, and so can also be compared with a `text[]`.
 pub(super) fn with_varchar_arrays(left: Expr, right: Expr, typing: &Typing<'_>) -> Result<(Expr, Expr)> {
     let beside = |own: Expr, other: &Expr| {
         let varchars = SqlType::Array(Box::new(SqlType::Varchar(None)));

@@ -196,7 +196,7 @@ pub(crate) fn databases(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("tup_inserted", number(inserted).into()),
             ("tup_updated", number(updated).into()),
             ("tup_deleted", number(deleted).into()),
-            // Conflicts with recovery do not occur, because replication cancels no statement.
+            // This counts conflicts with the WAL replay of a PostgreSQL standby, which Quiver does not have.
             ("conflicts", 0.into()),
             ("sessions", number(counts.sessions()).into()),
             ("stats_reset", usage.since_us().max(counts.reset_us()).into()),

@@ -55,7 +55,7 @@ pub(super) async fn create_type(
     done("CREATE TYPE")
 }
 
-/// A type's name, schema-qualified unless the type is in `public`.
+/// A type's name for use in any session: schema-qualified unless the type is in `public`.
 pub(super) fn spelled(schema: &str, name: &str) -> String {
     match schema {
         "public" => quote_ident(name),

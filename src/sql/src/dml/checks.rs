@@ -42,7 +42,7 @@ pub(crate) struct RowChecks {
     /// The generated columns that models fill, by their place.
     embedded: Vec<(usize, EmbeddedColumn)>,
     indexes: Option<IndexChecks>,
-    /// The expressions and predicates of the non-vector indexes.
+    /// The predicate and the expressions of each non-vector index that has an expression key.
     indexed: Vec<IndexedRows>,
     partition: PartitionConstraint,
     style: Arc<CastStyle>,

@@ -142,7 +142,8 @@ impl References {
         self.own.is_empty() && self.others.is_empty()
     }
 
-    /// Checks that the keys which `new` rows reference exist. For an update, `old` holds the previous versions.
+    /// Checks that the keys which `new` rows reference exist, or queues the check for later. For an update, `old` holds the
+    /// previous versions of the rows.
     pub(crate) async fn written(
         &self,
         ctx: &mut StatementContext<'_>,

@@ -187,7 +187,7 @@ impl CachedPlan {
         guard.refused = guard.kept.is_none();
     }
 
-    /// Takes the current state, leaving `Wanted` after the first execution and `InUse` after later ones. `Never` is permanent.
+    /// Returns the current state, and leaves `Wanted` in place of `New`, `Never` unchanged, and `InUse` in place of any other.
     fn take(&self) -> State {
         let mut state = self.state.lock();
         let left = match &*state {

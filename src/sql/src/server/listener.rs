@@ -187,8 +187,8 @@ impl SqlServer {
     }
 
     /// Serves until `shutdown` is set. It then stops accepting connections, ends idle sessions with 57P01, and lets running
-    /// statements finish until the grace period ends or `hurry` is set. Returns when all connections are closed, or shortly after
-    /// cancelling them.
+    /// statements finish. When the grace period ends or `hurry` is set, it terminates the remaining sessions and waits for them
+    /// only briefly. Otherwise it returns when all connections are closed.
     pub async fn serve(mut self, shutdown: CancellationToken, hurry: CancellationToken) {
         let mut tasks = JoinSet::new();
         let cluster = self.server.shared.cluster.clone();

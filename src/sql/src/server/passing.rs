@@ -41,8 +41,8 @@ pub(crate) async fn pass_on(server: &Server, conn: &Connection, first: &Bytes) -
 }
 
 impl Passed {
-    /// Relays bytes both ways until either side closes or the other node stops serving. If this node shuts down, the relay ends
-    /// once the session is idle.
+    /// Relays bytes both ways until either side closes. If the other node stops leading or this node shuts down, the relay ends
+    /// once the session is idle, and at the latest after `FAREWELL` or the shutdown grace period respectively.
     pub(crate) async fn relay(mut self, server: &Server, conn: &mut Connection) {
         let length = (self.first.len() as u32 + 4).to_be_bytes();
         let ahead = [&length[..], &self.first, &conn.input.take_unread()].concat();

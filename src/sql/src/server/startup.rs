@@ -340,7 +340,8 @@ pub(super) fn read_options(options: &str) -> Result<Vec<(String, String)>> {
     Ok(settings)
 }
 
-/// Builds a session's initial settings from, in order, the database's, the role's, the role's in this database, and the client's.
+/// Builds a session's initial settings. Later sources override earlier ones: the server's options, the database's settings, the
+/// role's, the role's in this database, and the client's.
 fn settings_of(
     server: &Server,
     startup: &Startup,

@@ -7,7 +7,7 @@ use quiver_types::encoding::Encoding;
 use quiver_wire::{backend, recode};
 use std::sync::Arc;
 
-/// The maximum number of cached results.
+/// The maximum number of cached result descriptions.
 const KEPT_MAX: usize = 8;
 /// Results with more columns are not cached.
 const COLUMNS_MAX: usize = 100;

@@ -87,8 +87,8 @@ impl Display for RequestKind<'_> {
     }
 }
 
-/// The lowest `log_statement` level that logs any statement in `text`. Text after a quoted semicolon may be mistaken for a
-/// statement, which at worst logs an extra line.
+/// The lowest `log_statement` level that logs any statement in `text`. Quotes are not recognized, so the text after a quoted
+/// semicolon is mistaken for the start of a statement.
 fn kinds_of(mut text: &str) -> Kinds {
     let mut least = Kinds::All;
     loop {

@@ -1,5 +1,5 @@
 //! The functions behind PostgreSQL's prefix operators, aggregates and indexes, such as `int4um`, `int8inc` and `hashint4`. Each
-//! is expressed by what it stands for. `named_call` does the same for the functions behind binary operators.
+//! call is rewritten to an equivalent expression. `named_call` does the same for the functions behind binary operators.
 
 use super::extensions::{argument_types, arguments};
 use crate::bind::build::call;

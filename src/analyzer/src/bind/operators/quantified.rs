@@ -19,8 +19,8 @@ use quiver_functions::{Quantifier, compare_array, each_item, grouping_key};
 use quiver_types::{CastContext, cast_array, from_datafusion, is_vector_like, without_modifier};
 use std::sync::Arc;
 
-/// An `ARRAY[…]` with at most this many constants and parameters is compared as an IN list. A longer one becomes a single
-/// constant.
+/// An `ARRAY[…]` with at most this many constants and parameters is compared as an IN list. A longer IN list becomes a single
+/// array if all its items are constants of one type.
 const WRITTEN_MAX: usize = 20;
 
 /// Builds `x = ANY (array)`. An array of constants becomes IN, which storage can look up. So does an array that is the same for

@@ -94,8 +94,8 @@ impl Generator<'_> {
         Callee { parameters: types, ..Callee::new(Arc::new(routine), CallKind::Value, result.clone()) }
     }
 
-    /// The function of the state, an array of rows, and whether the state has yet to get its first value. For DISTINCT, equal
-    /// rows must be neighbours.
+    /// Generates the function that folds rows into the state. Its arguments are the state, an array of rows, and whether the
+    /// state has yet to get its first value. For DISTINCT, equal rows must be adjacent.
     fn fold(&self, rows: SqlType, is_distinct: bool) -> Callee {
         let (inputs, mut steps) = (self.input_names(), String::new());
         let fields = || inputs.iter().zip(1..);

@@ -1,5 +1,5 @@
-//! Where arrays of several dimensions meet other values. A [`SqlType::MultiArray`] takes the place of an ordinary array type as
-//! soon as a value may have other dimensions than that type has.
+//! Type rules for multidimensional arrays. A [`SqlType::MultiArray`] replaces an ordinary array type as soon as a value may have
+//! a different number of dimensions than that type.
 
 use super::casts::cast_expr;
 use super::typing::Typing;

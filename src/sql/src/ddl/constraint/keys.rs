@@ -76,8 +76,9 @@ impl TableMaker {
         Ok(())
     }
 
-    /// Whether a key with these columns already exists. In CREATE TABLE, `x int UNIQUE PRIMARY KEY` is one constraint, with the
-    /// name given to either clause. A primary key replaces a unique key on the same columns.
+    /// Merges duplicate keys in CREATE TABLE, where `x int UNIQUE PRIMARY KEY` is one constraint with the name given to either
+    /// clause. Returns true if an existing key makes the new one redundant. A new primary key instead replaces the unique key on
+    /// the same columns, and the result is false.
     fn is_double(
         &mut self,
         name: &mut Option<String>,

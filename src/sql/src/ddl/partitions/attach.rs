@@ -241,7 +241,7 @@ pub(super) async fn detach(
     check_referrers(ctx, parent.id, &partition.name).await
 }
 
-/// Fails with 23503 if a row references a key that left a table and its ancestors with a detached partition.
+/// Fails with 23503 if a foreign key to `parent` or one of its ancestors references a row of the detached partition.
 async fn check_referrers(ctx: &mut StatementContext<'_>, parent: TableId, detached: &str) -> Result<()> {
     let database = ctx.txn.database();
     let Some(parent) = database.tables.get(&parent) else { return Ok(()) };

@@ -166,8 +166,8 @@ fn query_columns(
     Ok(bound)
 }
 
-/// The type of a column created from a query's column. It keeps the type modifier only if clients are told it, which is not so
-/// for computed values.
+/// The type of a column created from a query's column. It keeps the type modifier only if the query reports one to clients, so a
+/// computed value has none.
 fn own_type(field: &Field) -> SqlType {
     let ty = SqlType::of_field(field).unwrap_or(SqlType::Text);
     let ty = if is_told(field) { ty } else { without_modifier(&ty) };

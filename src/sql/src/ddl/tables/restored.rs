@@ -61,7 +61,8 @@ pub(in crate::ddl) fn suffix_of<'a>(name: &'a str, table: &str) -> &'a str {
     &suffix[..suffix.floor_char_boundary(BYTES_MAX)]
 }
 
-/// Gives the table's own objects new OIDs and names, and omits the objects that belong to other tables.
+/// Gives the table's indexes and constraints new OIDs, renames the indexes after the new table, and omits the foreign keys. Fails
+/// with 42704 if a column's user-defined type has changed or no longer exists.
 pub(in crate::ddl) fn own_parts(
     ctx: &mut StatementContext<'_>,
     mut table: Table,

@@ -127,7 +127,7 @@ pub(super) fn differing(one: &[ArrayRef], other: &[ArrayRef]) -> Result<BooleanA
     let mut differ = BooleanArray::from(vec![false; one.first().map_or(0, |array| array.len())]);
     for (a, b) in one.iter().zip(other) {
         let column = match a.data_type().is_nested() {
-            // Nested types are rare in keys, so treat them as changed: an extra check costs little.
+            // Nested types are rare in keys, so their values are not compared and always count as different.
             true => BooleanArray::from(vec![true; a.len()]),
             false => distinct(a, b)?,
         };
