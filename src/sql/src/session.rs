@@ -291,5 +291,5 @@ fn in_query(error: Error, query: &str, offset: usize) -> Error {
     }
 }
 
-/// The result of handling a message. The message loop reports an error to the client, unless the error ends the session.
+/// The result of handling a message. An error has not been reported to the client yet, and may end the session.
 type Flow = Result<()>;
