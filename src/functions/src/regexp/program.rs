@@ -2,9 +2,9 @@
 //! reference is approximated by its group's pattern, so the caller must compare the captured text afterwards.
 
 use super::classes::{contains, is_word};
-use super::syntax::{Anchor, Node, TOO_BIG, invalid};
+use super::syntax::{Anchor, Greed, Node, TOO_BIG, invalid};
 use quiver_base::{Error, Result, SqlState, check_interrupts};
-use regex_syntax::hir::ClassUnicode;
+use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 use std::cell::{Cell, RefCell};
 
 /// The maximum number of instructions for one expression, over all its parts.
@@ -80,6 +80,26 @@ pub(super) fn note_groups<'a>(node: &'a Node, groups: &mut [Option<&'a Node>]) {
     }
 }
 
+/// An expression that matches at least every text that a group can capture, at any position. It stands in for a back reference.
+pub(super) fn referenced(group: &Node) -> Node {
+    match group {
+        Node::Class(_) => group.clone(),
+        // A constraint applies where the group matches, and not where its text is repeated.
+        Node::Anchor(_) | Node::Look { .. } => Node::Sequence(Vec::new()),
+        Node::Group { inner, .. } => referenced(inner),
+        // Expanding the references within a group could double the size with each further group.
+        Node::Reference(_) => {
+            let any = Node::Class(ClassUnicode::new([ClassUnicodeRange::new('\0', char::MAX)]));
+            Node::Repeat { inner: Box::new(any), min: 0, max: None, greed: Greed::Longest }
+        }
+        Node::Repeat { inner, min, max, greed } => {
+            Node::Repeat { inner: Box::new(referenced(inner)), min: *min, max: *max, greed: *greed }
+        }
+        Node::Sequence(nodes) => Node::Sequence(nodes.iter().map(referenced).collect()),
+        Node::Choice(nodes) => Node::Choice(nodes.iter().map(referenced).collect()),
+    }
+}
+
 /// Compiles the parts of one expression into programs.
 #[derive(Debug)]
 pub(super) struct Compiler<'a> {
@@ -134,7 +154,7 @@ impl<'a> Compiler<'a> {
             Node::Group { inner, .. } => self.add(inner, program)?,
             Node::Reference(group) => {
                 if let Some(inner) = self.groups.get(*group).copied().flatten() {
-                    self.add(inner, program)?;
+                    self.add(&referenced(inner), program)?;
                 }
             }
             Node::Sequence(nodes) => nodes.iter().try_for_each(|node| self.add(node, program))?,

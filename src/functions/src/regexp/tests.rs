@@ -108,6 +108,12 @@ fn what_is_wrong_is_said_in_postgresqls_words() {
 }
 
 #[test]
+fn a_chain_of_back_references_stays_small() {
+    let doubled: String = (1..40).map(|group| format!(r"(\{group}\{group})")).collect();
+    assert!(!Regex::new(&format!("(a){doubled}"), "").unwrap().is_match("b").unwrap());
+}
+
+#[test]
 fn a_text_that_takes_too_long_is_an_error() {
     let regex = Regex::new(r"^(a*)*(a*)*\1\2b$", "").unwrap();
     let text = "a".repeat(3_000) + "c" + "b";

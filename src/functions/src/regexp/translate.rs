@@ -1,6 +1,7 @@
 //! Translates an expression for the linear-time engine, and decides whether that engine finds the same match as PostgreSQL. The
 //! engine takes the first alternative that matches and PostgreSQL the longest, so they agree if there is only one way to match.
 
+use super::program::referenced;
 use super::syntax::{Anchor, Greed, Node};
 use regex_syntax::hir::{Class, ClassUnicode, Hir, Look, Repetition};
 
@@ -45,7 +46,9 @@ pub(super) fn engine_form(node: &Node, has_words: bool, groups: &[Option<&Node>]
             Anchor::NoWordEdge => Hir::look(Look::WordAsciiNegate),
         },
         Node::Look { .. } => Hir::empty(),
-        Node::Reference(group) => groups.get(*group).copied().flatten().map_or_else(Hir::empty, inside),
+        Node::Reference(group) => {
+            groups.get(*group).copied().flatten().map_or_else(Hir::empty, |it| inside(&referenced(it)))
+        }
         Node::Group { number: Some(number), inner } => Hir::capture(regex_syntax::hir::Capture {
             index: u32::try_from(*number).unwrap_or(u32::MAX),
             name: None,
