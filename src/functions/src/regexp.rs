@@ -28,6 +28,7 @@ pub(crate) type Spans = Vec<Option<(usize, usize)>>;
 pub(crate) struct Regex {
     tree: Node,
     groups: usize,
+    ignores_case: bool,
     quick: meta::Regex,
     /// The texts for which `quick` decides correctly whether there is a match.
     scope: Scope,
@@ -66,6 +67,13 @@ pub(crate) fn compiled(pattern: &str, flags: &str) -> Result<Arc<Regex>> {
     Ok(regex)
 }
 
+/// Whether matching ignores case. Options at the start of the pattern, as in `(?i)`, override the flags.
+fn ignores_case(pattern: &str, flags: &str) -> bool {
+    let options = pattern.strip_prefix("***:").unwrap_or(pattern).strip_prefix("(?").unwrap_or_default();
+    let letters = flags.chars().chain(options.chars().take_while(char::is_ascii_alphabetic));
+    letters.fold(false, |ignores, letter| letter == 'i' || (ignores && letter != 'c'))
+}
+
 fn engine(form: &Hir) -> Result<meta::Regex> {
     const SIZE_MAX: usize = 32 << 20;
     let config = meta::Config::new().nfa_size_limit(Some(SIZE_MAX));
@@ -78,7 +86,17 @@ impl Regex {
         let scope = translate::scope(&tree);
         let quick = engine(&form(&tree, groups, scope != Scope::None))?;
         let divides = scope != Scope::None && translate::agrees(&tree);
-        Ok(Regex { tree, groups, quick, scope, wide: OnceLock::new(), divides, slow: OnceLock::new() })
+        let ignores_case = ignores_case(pattern, flags);
+        Ok(Regex {
+            tree,
+            groups,
+            ignores_case,
+            quick,
+            scope,
+            wide: OnceLock::new(),
+            divides,
+            slow: OnceLock::new(),
+        })
     }
 
     /// The number of capturing groups.
@@ -151,7 +169,7 @@ impl Regex {
         let characters: Vec<char> = text.chars().collect();
         let places: Vec<usize> = text.char_indices().map(|(at, _)| at).chain([text.len()]).collect();
         let dissector = self.dissector()?;
-        let subject = dissector.subject(&characters);
+        let subject = dissector.subject(&characters, self.ignores_case);
         every(text, from, &mut each, |from| {
             // No match can start before the linear engine's first candidate.
             let Some(first) = engine.find(Input::new(text).span(from..text.len())) else { return Ok(None) };

@@ -73,8 +73,8 @@ impl Dissector {
         Ok(Dissector { root, looks: compiler.looks, groups })
     }
 
-    pub(super) fn subject<'a>(&'a self, text: &'a [char]) -> Subject<'a> {
-        Subject::new(text, &self.looks)
+    pub(super) fn subject<'a>(&'a self, text: &'a [char], ignores_case: bool) -> Subject<'a> {
+        Subject::new(text, ignores_case, &self.looks)
     }
 
     /// Finds the first match at or after a position.
@@ -290,7 +290,8 @@ impl Part {
             Kind::Reference { group, min, max } => match spans[*group] {
                 None => false,
                 Some((start, end)) => {
-                    is_repeated(&subject.text[start..end], &subject.text[from..to], *min, *max)
+                    let (one, all) = (&subject.text[start..end], &subject.text[from..to]);
+                    is_repeated(one, all, *min, *max, subject.ignores_case)
                 }
             },
         };
@@ -302,15 +303,18 @@ impl Part {
 }
 
 /// Whether `all` consists of `one` repeated between `min` and `max` times.
-fn is_repeated(one: &[char], all: &[char], min: u32, max: Option<u32>) -> bool {
+fn is_repeated(one: &[char], all: &[char], min: u32, max: Option<u32>, ignores_case: bool) -> bool {
     if one.is_empty() {
         return all.is_empty();
     }
     let times = all.len() / one.len();
+    let is_same = |(a, b): (&char, &char)| {
+        a == b || (ignores_case && a.to_lowercase().next() == b.to_lowercase().next())
+    };
     all.len().is_multiple_of(one.len())
         && times >= min as usize
         && max.is_none_or(|max| times <= max as usize)
-        && all.chunks_exact(one.len()).all(|chunk| chunk == one)
+        && all.iter().zip(one.iter().cycle()).all(is_same)
 }
 
 fn pair_spans(

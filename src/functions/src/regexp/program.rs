@@ -205,6 +205,8 @@ impl<'a> Compiler<'a> {
 #[derive(Debug)]
 pub(super) struct Subject<'a> {
     pub(super) text: &'a [char],
+    /// Whether a back reference also matches its text in another case.
+    pub(super) ignores_case: bool,
     looks: &'a Looks,
     /// For each constraint and position: 0 if not yet evaluated, 1 if its pattern matches there, 2 if not.
     known: RefCell<Vec<Vec<u8>>>,
@@ -214,9 +216,9 @@ pub(super) struct Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    pub(super) fn new(text: &'a [char], looks: &'a Looks) -> Subject<'a> {
+    pub(super) fn new(text: &'a [char], ignores_case: bool, looks: &'a Looks) -> Subject<'a> {
         let known = RefCell::new(vec![Vec::new(); looks.0.len()]);
-        Subject { text, looks, known, steps: Cell::new(0), idle: RefCell::default() }
+        Subject { text, ignores_case, looks, known, steps: Cell::new(0), idle: RefCell::default() }
     }
 
     /// Counts steps. Fails with 54001 if the text needs too many.
