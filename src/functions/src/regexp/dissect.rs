@@ -223,7 +223,7 @@ fn quantified(
     };
     let own = inner.flags & (GREED | MIXED);
     if (min, max) == (1, Some(1)) && (greed == 0 || own == 0 || greed == own) {
-        return Ok(inner);
+        return Ok(Part { flags: inner.flags | greed, ..inner });
     }
     let flags = combined(greed, inner.flags);
     if inner.flags & (GROUPS | REFERENCES) == 0 {

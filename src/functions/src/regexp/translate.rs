@@ -71,16 +71,16 @@ pub(super) fn agrees(tree: &Node) -> bool {
     matches!(choices(tree), Some(0 | 1)) || is_decided(tree, &ClassUnicode::empty())
 }
 
-/// Counts the quantifiers with a variable count. Returns `None` if the expression has other choices too.
+/// Counts the quantifiers with a greediness, which includes `{2,2}`. Returns `None` if the expression has other choices too.
 fn choices(node: &Node) -> Option<usize> {
     match node {
         Node::Class(_) | Node::Anchor(_) => Some(0),
         Node::Look { .. } | Node::Reference(_) | Node::Choice(_) => None,
         Node::Group { inner, .. } => choices(inner),
         Node::Sequence(nodes) => nodes.iter().map(choices).sum(),
-        Node::Repeat { inner, min, max, .. } => {
+        Node::Repeat { inner, greed, .. } => {
             let is_plain = choices(inner) == Some(0) && !has_groups(inner);
-            is_plain.then_some(usize::from(*max != Some(*min)))
+            is_plain.then_some(usize::from(*greed != Greed::Own))
         }
     }
 }
@@ -146,7 +146,7 @@ fn are_apart(a: &ClassUnicode, b: &ClassUnicode) -> bool {
     both.ranges().is_empty()
 }
 
-/// Whether the next character always determines how matching continues, and all variable quantifiers are greedy. `after` holds
+/// Whether the next character always determines how matching continues, and no quantifier is non-greedy. `after` holds
 /// the characters that can follow the node.
 fn is_decided(node: &Node, after: &ClassUnicode) -> bool {
     match node {
@@ -172,7 +172,7 @@ fn is_decided(node: &Node, after: &ClassUnicode) -> bool {
         Node::Repeat { inner, min, max, greed } => {
             let (class, may_be_empty) = first(inner);
             let is_fixed = *max == Some(*min);
-            let is_plain = is_fixed || (*greed == Greed::Longest && are_apart(&class, after));
+            let is_plain = *greed != Greed::Shortest && (is_fixed || are_apart(&class, after));
             let mut next = class;
             next.union(after);
             let is_once = *max == Some(1);
