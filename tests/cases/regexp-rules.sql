@@ -6,3 +6,4 @@ SELECT regexp_replace('The the THE end', '\m(\w+)(?: \1)+\M', '\1', 'gi'), regex
 SELECT regexp_match('aaa', '(?:a+){1,1}?'), regexp_match('aabbb', 'a{2,2}?b+'), regexp_match('aabbb', 'a{2,2}b+?');
 SELECT regexp_match('abbb', '(a){1,1}?(b+)'), regexp_match('abbb', '(a){1,1}(b+?)'), regexp_match('aabbb', 'a{2}b+?');
 SELECT substring('foobar' SIMILAR 'f#"o+#"bar' ESCAPE '#'), substring('foobar' SIMILAR '%#"o_b#"%' ESCAPE '#');
+SELECT regexp_substr('abc', 'b', 1, 1, '', 1), regexp_instr('abc', 'b', 1, 1, 0, '', 1), regexp_substr('abc', 'b', 1, 1, '', 2);

@@ -131,6 +131,11 @@ impl<'a> Row<'a> {
         Some(&self.text[start..end])
     }
 
+    /// The group that the argument `subexpr` selects. In a pattern without groups, 1 means the whole match.
+    fn subexpression(&self, number: usize) -> usize {
+        if number == 1 && self.regex.groups() == 0 { 0 } else { number }
+    }
+
     /// The texts that a match returns: its groups, or the whole match if there are no groups.
     fn shown(&self, spans: &Spans) -> Vec<Option<&'a str>> {
         let first = usize::from(self.regex.groups() > 0);
@@ -425,7 +430,8 @@ fn position(args: &Args<'_>) -> Result<ArrayRef> {
             out.append_null();
             return Ok(());
         };
-        let [start, nth, end_option, group] = row.numbers;
+        let [start, nth, end_option, subexpr] = row.numbers;
+        let group = row.subexpression(subexpr);
         let found = row.nth(start, nth)?.and_then(|spans| spans.get(group).copied().flatten());
         let place = found.map_or(0, |(start, end)| {
             let at = if end_option == 1 { end } else { start };
@@ -446,9 +452,9 @@ fn substring(args: &Args<'_>) -> Result<ArrayRef> {
             out.append_null();
             return Ok(());
         };
-        let [start, nth, group, _] = row.numbers;
+        let [start, nth, subexpr, _] = row.numbers;
         let found = row.nth(start, nth)?;
-        out.append_option(found.and_then(|spans| row.part(&spans, group)));
+        out.append_option(found.and_then(|spans| row.part(&spans, row.subexpression(subexpr))));
         Ok(())
     })?;
     Ok(Arc::new(out.finish()))
