@@ -231,15 +231,17 @@ fn list(args: &Args<'_>, index: usize) -> Result<Option<ListArray>> {
 }
 
 /// The length of each dimension of an array. An empty array has no dimensions.
-fn dimensions(list: &ListArray, row: usize) -> Vec<i64> {
+fn dimensions(list: &ListArray, ty: &SqlType, row: usize) -> Vec<i64> {
     let length = i64::from(list.value_length(row));
     if length == 0 {
         return Vec::new();
     }
     let mut found = vec![length];
     let first = usize::try_from(list.value_offsets()[row]).unwrap_or(0);
-    if let Some(inner) = list.values().as_list_opt::<i32>() {
-        found.extend(dimensions(inner, first));
+    let item: &SqlType = if let SqlType::Array(item) = ty { item } else { ty };
+    // A vector without declared dimensions is an Arrow list too, but it is one item.
+    if let Some(inner) = list.values().as_list_opt::<i32>().filter(|_| !quiver_types::is_vector_like(item)) {
+        found.extend(dimensions(inner, item, first));
     }
     found
 }
@@ -253,7 +255,9 @@ fn shapes(args: &Args<'_>) -> Result<Vec<Option<Vec<i64>>>> {
         return Ok(rows.map(|row| arrays.is_valid(row).then(|| shape(row))).collect());
     }
     let list = list(args, 0)?;
-    Ok(rows.map(|row| list.as_ref().filter(|it| it.is_valid(row)).map(|it| dimensions(it, row))).collect())
+    Ok(rows
+        .map(|row| list.as_ref().filter(|it| it.is_valid(row)).map(|it| dimensions(it, args.ty(0), row)))
+        .collect())
 }
 
 fn of_dimension(args: &Args<'_>, value: impl Fn(i64, &SqlType) -> i64) -> Result<ArrayRef> {
