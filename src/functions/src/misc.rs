@@ -253,13 +253,10 @@ fn escaped(bytes: &[u8]) -> String {
     bytes.iter().map(one).collect()
 }
 
-/// Encodes bytes as Base64 in lines of 76 characters, as MIME specifies.
+/// Encodes bytes as Base64 in lines of 76 characters, as MIME specifies. A full line ends with a newline even if it is the last.
 fn base64(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() * 4 / 3 + 4);
     for (index, chunk) in bytes.chunks(3).enumerate() {
-        if index > 0 && index % 19 == 0 {
-            out.push('\n');
-        }
         let bits =
             chunk.iter().enumerate().fold(0_u32, |bits, (at, byte)| bits | u32::from(*byte) << (16 - 8 * at));
         for at in 0..4 {
@@ -267,6 +264,9 @@ fn base64(bytes: &[u8]) -> String {
                 true => out.push(char::from(ALPHABET[(bits >> (18 - 6 * at) & 63) as usize])),
                 false => out.push('='),
             }
+        }
+        if chunk.len() == 3 && index % 19 == 18 {
+            out.push('\n');
         }
     }
     out
