@@ -110,8 +110,11 @@ fn unescaped(text: &str) -> Result<String> {
                 out.extend(char::from_u32(both));
             }
             (Some(_), _) | (None, 0xdc00..=0xdfff) => return Err(invalid_pair()),
-            (None, code) => out.push(char::from_u32(code).ok_or_else(|| {
-                Error::new(SqlState::SYNTAX_ERROR, format!("invalid Unicode code point: {code:04X}"))
+            (None, code) => out.push(char::from_u32(code).filter(|it| *it != '\0').ok_or_else(|| {
+                Error::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!("invalid Unicode code point: {code:04X}"),
+                )
             })?),
         }
     }
