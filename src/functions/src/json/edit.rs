@@ -171,7 +171,7 @@ fn no_treatment() -> Error {
 }
 
 pub(crate) fn position(step: &str, length: usize, at: usize) -> Result<i64> {
-    let index: i64 = step.parse().map_err(|_| {
+    let index: i64 = step.trim_ascii_start().parse().map_err(|_| {
         let message = format!("path element at position {at} is not an integer: \"{step}\"");
         Error::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
     })?;
@@ -224,7 +224,7 @@ fn insert(document: &mut Json, path: &[Option<String>], value: Json, after: bool
             Ok(())
         }
         Json::Array(items) => {
-            let index = position(step, items.len(), at)? + i64::from(after);
+            let index = position(step, items.len(), at)?.saturating_add(i64::from(after));
             let index = usize::try_from(index.max(0)).unwrap_or(0).min(items.len());
             items.insert(index, value.clone());
             Ok(())
