@@ -18,9 +18,9 @@ type Wide = [i64; 3];
 /// `interval_to_year` and similar functions drop everything finer than the last field of a type such as `interval day to hour`.
 pub(crate) fn functions() -> Vec<Function> {
     vec![
-        each("justify_days", justify_days),
+        each("justify_days", |it| justify_days(it, 0)),
         each("justify_hours", justify_hours),
-        each("justify_interval", |it| same_sign_time(justify_days(justify_hours(it)))),
+        each("justify_interval", justify_interval),
         truncating(IntervalField::Year),
         truncating(IntervalField::Month),
         truncating(IntervalField::Day),
@@ -57,10 +57,15 @@ fn justify_hours([months, days, ns]: Wide) -> Wide {
     same_sign_time([months, days + ns / DAY_NS, ns % DAY_NS])
 }
 
-/// Converts each 30 days to a month, and gives months and days the same sign. Without days, the sign of the time counts.
-fn justify_days([months, days, ns]: Wide) -> Wide {
+fn justify_interval(parts: Wide) -> Wide {
+    let [months, days, ns] = justify_hours(parts);
+    same_sign_time(justify_days([months, days, ns], ns.signum()))
+}
+
+/// Converts each 30 days to a month, and gives months and days the same sign. If no days remain, they count as having `zero_sign`.
+fn justify_days([months, days, ns]: Wide, zero_sign: i64) -> Wide {
     let (months, days) = (months + days / 30, days % 30);
-    match (months.signum(), if days == 0 { ns.signum() } else { days.signum() }) {
+    match (months.signum(), if days == 0 { zero_sign } else { days.signum() }) {
         (1, -1) => [months - 1, days + 30, ns],
         (-1, 1) => [months + 1, days - 30, ns],
         _ => [months, days, ns],
