@@ -146,8 +146,11 @@ impl Items<'_> {
             Some('{') => self.sub_array().map(Some),
             Some(',' | '}') | None => Err(self.unexpected()),
             Some(_) => {
+                let start = self.rest;
                 let value = self.bare()?;
-                Ok(if value.eq_ignore_ascii_case("null") { None } else { Some(value) })
+                // A backslash anywhere in the word makes it a string, as quotes do.
+                let is_null = value.eq_ignore_ascii_case("null") && start.starts_with(value.as_str());
+                Ok(if is_null { None } else { Some(value) })
             }
         }
     }
