@@ -171,7 +171,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Reads a string, writes its canonical form and returns its value.
+    /// Reads a string, writes its canonical form and returns its value. For json, the value lacks the `\u` escapes.
     fn string(&mut self, out: &mut String) -> Result<Cow<'a, str>> {
         let (text, quote) = (self.text, self.at);
         let end = quote + 1 + unescaped_length(&text.as_bytes()[quote + 1..]);
@@ -227,6 +227,10 @@ impl<'a> Parser<'a> {
 
     fn unicode(&mut self, value: &mut String) -> Result<()> {
         let first = self.hex4()?;
+        // json keeps its input as written, so NUL and unpaired surrogates fail only when their string is converted to text.
+        if !self.canonical {
+            return Ok(());
+        }
         let code = match first {
             0xD800..0xDC00 => {
                 let second = match self.text[self.at..].starts_with("\\u") {
@@ -244,8 +248,8 @@ impl<'a> Parser<'a> {
             _ => first,
         };
         match char::from_u32(code) {
-            // PostgreSQL's text cannot hold NUL. Only json accepts the escape, because json keeps its input as written.
-            Some('\0') if self.canonical => {
+            // PostgreSQL's text cannot hold NUL.
+            Some('\0') => {
                 Err(Error::new(SqlState::UNTRANSLATABLE_CHARACTER, "unsupported Unicode escape sequence")
                     .with_detail("\\u0000 cannot be converted to text."))
             }
