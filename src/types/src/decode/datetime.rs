@@ -365,18 +365,15 @@ impl Fields {
     }
 
     fn set_time(&mut self, hours: i64, minutes: i64, seconds: i64, micros: i64, text: &str) -> Result<()> {
-        let time_us = hours
-            .checked_mul(3_600)
-            .and_then(|s| s.checked_add(minutes * 60 + seconds))
-            .and_then(|s| s.checked_mul(1_000_000))
-            .map(|us| us + micros);
-        match time_us {
-            Some(us) if hours <= 24 && minutes < 60 && seconds <= 60 && us <= DAY_US => {
-                self.time_us = Some(us);
-                Ok(())
-            }
-            _ => Err(out_of_range(text)),
+        if hours > 24 || minutes >= 60 || seconds > 60 {
+            return Err(out_of_range(text));
         }
+        let time_us = ((hours * 60 + minutes) * 60 + seconds) * 1_000_000 + micros;
+        if time_us > DAY_US {
+            return Err(out_of_range(text));
+        }
+        self.time_us = Some(time_us);
+        Ok(())
     }
 
     /// `+02`, `-0330`, `+05:30:15`.
