@@ -529,12 +529,12 @@ pub(super) fn fraction_us(digits: &str) -> Option<i64> {
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let kept = &digits[..digits.len().min(6)];
-    let mut micros = format!("{kept:0<6}").parse::<i64>().ok()?;
-    if digits.as_bytes().get(6).is_some_and(|digit| *digit >= b'5') {
-        micros += 1;
+    if digits.len() <= 6 {
+        return format!("{digits:0<6}").parse().ok();
     }
-    Some(micros)
+    // PostgreSQL rounds the product of two doubles, so most halves go to the even neighbour.
+    let fraction: f64 = format!("0.{digits}").parse().ok()?;
+    Some((fraction * 1e6).round_ties_even() as i64)
 }
 
 fn month_by_name(lower: &str) -> Option<u32> {
