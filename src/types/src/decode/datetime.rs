@@ -240,7 +240,8 @@ impl Fields {
             Some(Some(zone)) => (zone, after),
             _ => (zone_by_name(&rest[..letters])?, &rest[letters..]),
         };
-        self.zone = Some(zone);
+        // A name after an offset only describes it, and may be ambiguous, as in Go's `+0800 CST`.
+        self.zone.get_or_insert(zone);
         Some(after)
     }
 

@@ -6,6 +6,14 @@ use super::{ColumnBuilder, InputStyle, value_from_text};
 use proptest::prelude::*;
 use quiver_base::SqlType;
 
+#[test]
+fn the_name_of_a_zone_does_not_override_an_offset() {
+    let read = |text| value_from_text(&SqlType::Timestamptz(None), text, &InputStyle::default()).unwrap();
+    for text in ["2024-01-05 10:00:00 +0800 CST", "Fri Jan 05 2024 10:00:00 GMT+0800 (CST)"] {
+        assert_eq!(read(text), read("2024-01-05 02:00:00Z"), "{text}");
+    }
+}
+
 #[rustfmt::skip] // one case a line
 const ERRORS: &[(&str, &str, &str, &str)] = &[
     ("integer", "abc", "22P02", "invalid input syntax for type integer: \"abc\""),
