@@ -99,12 +99,12 @@ impl Sum {
         match unit {
             Unit::Months(each) => {
                 let months = count * each;
-                self.months += months.trunc();
                 // A fraction of years is rounded to months; one of months becomes days.
                 if each > 1.0 {
                     self.years += count.trunc() * each / 12.0;
-                    self.months += (months.fract()).round();
+                    self.months += months.round_ties_even();
                 } else {
+                    self.months += months.trunc();
                     self.add_days(months.fract() * 30.0);
                 }
             }
@@ -161,7 +161,10 @@ impl Sum {
                 self.add(sign * (number.parse::<f64>().ok()? * 12.0 + months_value), Unit::Months(1.0));
                 rest = months[end..].trim_start();
             } else {
-                let value = sign * number.parse::<f64>().ok()?;
+                // The fraction is parsed apart, because that of the double 2.3 is less than 0.3, which is nine days of a month.
+                let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+                let whole: f64 = format!("0{whole}").parse().ok()?;
+                let fraction: f64 = format!("0.{fraction}").parse().ok()?;
                 let after = after.trim_start();
                 let end = after.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(after.len());
                 let unit = match &after[..end] {
@@ -172,7 +175,8 @@ impl Sum {
                     word => Unit::named(&word.to_ascii_lowercase())?,
                 };
                 self.once(unit.bit())?;
-                self.add(value, unit);
+                self.add(sign * whole, unit);
+                self.add(sign * fraction, unit);
                 rest = after[end..].trim_start();
             }
             // A unit without a number has no effect, as in `2 day(s)`.
