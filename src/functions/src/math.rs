@@ -108,10 +108,9 @@ pub fn date_math(operator: &'static str, left: &SqlType, right: &SqlType) -> Opt
         (SqlType::Date, "-", SqlType::Date) => {
             Function::new("date_mi", Volatility::Immutable, SqlType::Int4, |args| {
                 let (left, right) = (days(args, 0)?, days(args, 1)?);
-                let is_infinite = |days: &ArrayRef| {
-                    days.as_primitive::<Int32Type>().iter().flatten().any(|day| !is_day(day))
-                };
-                if is_infinite(&left) || is_infinite(&right) {
+                let pairs = left.as_primitive::<Int32Type>().iter().zip(right.as_primitive::<Int32Type>());
+                let mut pairs = pairs.filter_map(|(left, right)| left.zip(right));
+                if pairs.any(|(left, right)| !is_day(left) || !is_day(right)) {
                     let message = "cannot subtract infinite dates";
                     return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
                 }

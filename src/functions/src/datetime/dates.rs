@@ -110,7 +110,8 @@ fn parts(args: &Args<'_>, index: usize, zone: Zone) -> Result<Vec<Option<Parts>>
             each(array, &|row| {
                 let instant = values.value(row);
                 let offset = offset_at_s(zone, instant);
-                let local = instant.saturating_add(i64::from(offset) * 1_000_000);
+                let shift_us = if is_instant(instant) { i64::from(offset) * 1_000_000 } else { 0 };
+                let local = instant.saturating_add(shift_us);
                 Parts { offset_s: Some(offset), instant_us: instant, ..of_local(local) }
             })
         }
