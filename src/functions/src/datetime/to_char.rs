@@ -99,7 +99,7 @@ enum Part<'a> {
 
 /// The parts of a template. Text in double quotes and what is no pattern is copied.
 fn parsed(template: &str) -> Vec<Part<'_>> {
-    let (mut parts, mut rest, mut fill) = (Vec::new(), template, true);
+    let (mut parts, mut rest, mut fill, mut is_translated) = (Vec::new(), template, true, false);
     while let Some(first) = rest.chars().next() {
         let pattern = PATTERNS
             .iter()
@@ -110,13 +110,18 @@ fn parsed(template: &str) -> Vec<Part<'_>> {
         let Some(pattern) = pattern else {
             parts.push(Part::Copied(first));
             rest = &rest[first.len_utf8()..];
+            (fill, is_translated) = (true, false);
             continue;
         };
         let (written, after) = rest.split_at(pattern.len());
         rest = after;
         match *pattern {
-            "FM" | "TM" => {
+            "FM" => {
                 fill = false;
+                continue;
+            }
+            "TM" => {
+                is_translated = true;
                 continue;
             }
             "FX" | "SP" => continue,
@@ -128,9 +133,11 @@ fn parsed(template: &str) -> Vec<Part<'_>> {
                 }
                 rest = quoted.as_str();
             }
+            // TM removes the padding of names only.
+            "MONTH" | "DAY" if is_translated => parts.push(Part::Pattern { pattern, written, fill: false }),
             pattern => parts.push(Part::Pattern { pattern, written, fill }),
         }
-        fill = true;
+        (fill, is_translated) = (true, false);
     }
     parts
 }
@@ -210,7 +217,12 @@ impl Moment {
         };
         // The sign does not count towards the width, except in a number of days.
         let signed = number < 0 && !matches!(pattern, "DD" | "DDD");
-        let width = if fill { width + usize::from(signed) } else { 0 };
+        let width = match pattern {
+            // A fraction of a second would change its value without its leading zeros. Its sign counts towards the width.
+            "MS" | "US" | "FF1" | "FF2" | "FF3" | "FF4" | "FF5" | "FF6" => width,
+            _ if fill => width + usize::from(signed),
+            _ => 0,
+        };
         let _ = write!(out, "{number:0width$}");
         Ok(())
     }
@@ -286,7 +298,7 @@ impl Moment {
             "Q" => (((self.month - 1) / 3 + 1).to_string(), 0),
             "Y,YYY" => (format!("{},{:03}", self.shown_year() / 1000, self.shown_year().abs() % 1000), 0),
             "TH" => (ordinal_suffix(out).to_uppercase(), 0),
-            _ => (self.zone_word(pattern), 0),
+            _ => (self.zone_word(pattern, fill), 0),
         };
         // The word takes the letter case of the pattern.
         let is_lower = |at: usize| written.chars().nth(at).is_some_and(char::is_lowercase);
@@ -299,16 +311,19 @@ impl Moment {
         let _ = write!(out, "{word:<width$}");
     }
 
-    fn zone_word(&self, pattern: &str) -> String {
-        let Some((name, offset_s)) = &self.zone else { return String::new() };
-        let sign = if *offset_s < 0 { '-' } else { '+' };
+    /// A time without a zone has no name for it, and the offset 0.
+    fn zone_word(&self, pattern: &str, fill: bool) -> String {
+        let (name, offset_s) =
+            self.zone.as_ref().map_or(("", 0), |(name, offset_s)| (name.as_str(), *offset_s));
+        let width: usize = if fill { 2 } else { 0 };
+        let sign = if offset_s < 0 { '-' } else { '+' };
         let (hours, minutes) = (offset_s.abs() / 3_600, offset_s.abs() / 60 % 60);
         match pattern {
-            "TZ" => name.clone(),
+            "TZ" => name.to_owned(),
             "TZH" => format!("{sign}{hours:02}"),
             "TZM" => format!("{minutes:02}"),
-            _ if minutes == 0 => format!("{sign}{hours:02}"),
-            _ => format!("{sign}{hours:02}:{minutes:02}"),
+            _ if minutes == 0 => format!("{sign}{hours:0width$}"),
+            _ => format!("{sign}{hours:0width$}:{minutes:02}"),
         }
     }
 }

@@ -1,0 +1,5 @@
+-- Prefixes, fractions and offsets in the templates of to_char and to_timestamp.
+SET TIME ZONE 'Asia/Kolkata';
+SELECT to_char(timestamp '2024-01-05 01:02:03.004', 'FMSS.FMMS FMUS FMFF4|TMDD TMMonth TMDay TMMM|FM DD|OF TZH:TZM TZ|');
+SELECT to_char(timestamptz '2024-01-05', 'OF FMOF FMTZH TZ'), to_char(interval '-0.005 s', 'MS US');
+SET TIME ZONE 'UTC';
