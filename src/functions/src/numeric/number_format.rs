@@ -444,7 +444,9 @@ impl<'a> Writer<'a> {
 
 /// to_char of a column of numbers.
 pub(crate) fn numbers_to_char(args: &Args<'_>) -> Result<ArrayRef> {
-    let numbers = to_text_array(args.array(0), args.ty(0), &quiver_types::CastStyle::utc())?;
+    // A real is rounded by its exact value, which can lie on the other side of a half than its shortest text.
+    let ty = if *args.ty(0) == SqlType::Float4 { &SqlType::Float8 } else { args.ty(0) };
+    let numbers = to_text_array(&args.cast(0, ty)?, ty, &quiver_types::CastStyle::utc())?;
     let formats = args.text(1)?;
     let digits = match args.ty(0) {
         SqlType::Float4 => Some(6),
