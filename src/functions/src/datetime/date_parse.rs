@@ -6,7 +6,7 @@ use crate::{Args, Function};
 use arrow::array::{Array, Date32Array, TimestampMicrosecondArray};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_types::calendar::{DAY_US, days_from_civil, days_in_month, instant_of_local_us};
+use quiver_types::calendar::{DAY_US, FIRST_DAY, days_from_civil, days_in_month, instant_of_local_us};
 use std::sync::Arc;
 
 /// The patterns and their maximum number of digits, which is 0 for words. A pattern comes before any that is a prefix of it.
@@ -230,9 +230,8 @@ fn number<'a>(found: &mut Found, pattern: &str, text: &'a str, width: usize) -> 
         }
         // Digits of a fraction: `5` is half a second.
         _ => {
-            let missing = u32::try_from(6_usize.saturating_sub(digits)).unwrap_or(0);
             // MS and US add up.
-            found.micros += if digits <= 6 { value * 10_i64.pow(missing) } else { value / 10_i64.pow(3) };
+            found.micros += value * 1_000_000 / 10_i64.pow(u32::try_from(digits).unwrap_or(0));
         }
     }
     Ok(&text[end..])
@@ -295,7 +294,7 @@ impl Found {
             day.filter(|it| (1..=days_in_month(self.year, month)).contains(it)).ok_or_else(out_of_range)?;
         let fits =
             (0..24).contains(&hour) && (0..60).contains(&self.minute) && (0..60).contains(&self.second);
-        if !fits || self.micros >= 1_000_000 || self.year > 294_276 {
+        if !fits || self.micros >= 1_000_000 {
             return Err(out_of_range());
         }
         let days = match self.day_of_year {
@@ -305,13 +304,25 @@ impl Found {
             Some(_) => return Err(out_of_range()),
             None => days_from_civil(self.year, month, day),
         };
-        Ok(days * DAY_US + ((hour * 60 + self.minute) * 60 + self.second) * 1_000_000 + self.micros)
+        let time_us = ((hour * 60 + self.minute) * 60 + self.second) * 1_000_000 + self.micros;
+        // The margin leaves room for the offset of a zone.
+        if !(FIRST_DAY..i64::MAX / DAY_US - 1).contains(&days) {
+            return Err(out_of_range());
+        }
+        Ok(days * DAY_US + time_us)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn digits_beyond_microseconds_are_dropped() {
+        for text in ["1970 123456", "1970 1234567", "1970 12345678", "1970 123456789"] {
+            assert_eq!(read(text, "YYYY US").expect(text), 123_456, "{text}");
+        }
+    }
 
     #[test]
     fn texts_are_read_by_their_template() {
