@@ -3,6 +3,7 @@
 use super::Session;
 use crate::metrics::StatementKind;
 use quiver_settings::Settings;
+use quiver_types::tokens::{Token, TokenKind, Tokens};
 use rand::RngExt;
 use std::fmt::{Display, Formatter};
 use std::time::{Duration, Instant};
@@ -87,41 +88,45 @@ impl Display for RequestKind<'_> {
     }
 }
 
-/// The lowest `log_statement` level that logs any statement in `text`. Quotes are not recognized, so the text after a quoted
-/// semicolon is mistaken for the start of a statement.
-fn kinds_of(mut text: &str) -> Kinds {
+/// The lowest `log_statement` level that logs any statement in `text`.
+fn kinds_of(text: &str) -> Kinds {
+    let mut tokens = Tokens::new(text).peekable();
     let mut least = Kinds::All;
-    loop {
-        text = past_comments(text);
-        least = least.min(kind_of(text));
-        match text.split_once(';') {
-            Some((_, rest)) => text = rest,
-            None => return least,
-        }
+    while tokens.peek().is_some() {
+        let statement = tokens.by_ref().take_while(|token| !token.is(";"));
+        least = least.min(kind_of(statement.filter(|token| token.kind == TokenKind::Word)));
     }
+    least
 }
 
-/// Skips leading whitespace, opening parentheses and comments.
-fn past_comments(mut text: &str) -> &str {
-    loop {
-        text = text.trim_start_matches(|c: char| c.is_whitespace() || c == '(');
-        text = match (text.strip_prefix("--"), text.strip_prefix("/*")) {
-            (Some(rest), _) => rest.split_once('\n').map_or("", |(_, rest)| rest),
-            (_, Some(rest)) => rest.split_once("*/").map_or("", |(_, rest)| rest),
-            _ => return text,
-        };
+/// The lowest `log_statement` level that logs the statement with these words, all of which it consumes. EXPLAIN and PREPARE count as
+/// the statement within them.
+fn kind_of<'a>(mut words: impl Iterator<Item = Token<'a>>) -> Kinds {
+    let Some(first) = words.next() else { return Kinds::All };
+    let mut kind = kind_of_verb(&first);
+    let mut awaits_verb = first.is("explain") || first.is("prepare");
+    let mut previous = first;
+    for word in words {
+        if awaits_verb && let Some(inner) = kind_of_verb(&word) {
+            (kind, awaits_verb) = (Some(inner), false);
+        }
+        // SELECT INTO creates a table.
+        if word.is("into") && !previous.is("insert") && !previous.is("merge") {
+            kind = Some(Kinds::Definitions);
+        }
+        previous = word;
     }
+    kind.unwrap_or(Kinds::All)
 }
 
-/// The lowest `log_statement` level that logs this statement. A statement that begins with WITH may modify rows.
-fn kind_of(text: &str) -> Kinds {
-    let word = text.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
-    match word.to_ascii_lowercase().as_str() {
-        "create" | "alter" | "drop" | "comment" | "grant" | "revoke" | "reindex" | "security" => {
-            Kinds::Definitions
-        }
-        "insert" | "update" | "delete" | "merge" | "truncate" | "copy" | "with" => Kinds::Changes,
-        _ => Kinds::All,
+/// The level of a definition, a write or a query by its first word. A statement that begins with WITH may modify rows.
+fn kind_of_verb(word: &Token<'_>) -> Option<Kinds> {
+    match word.text.to_ascii_lowercase().as_str() {
+        "create" | "alter" | "drop" | "comment" | "grant" | "revoke" | "reindex" | "security" | "cluster"
+        | "reassign" | "refresh" | "restore" => Some(Kinds::Definitions),
+        "insert" | "update" | "delete" | "merge" | "truncate" | "copy" | "with" => Some(Kinds::Changes),
+        "select" | "table" | "values" => Some(Kinds::All),
+        _ => None,
     }
 }
 
@@ -198,5 +203,30 @@ mod tests {
         assert_eq!(kinds_of("SELECT 1; SELECT 2;"), Kinds::All);
         assert_eq!(shown("a\nb"), "a\n\tb");
         assert_eq!(shown(&"é".repeat(TEXT_BYTES_MAX)).len(), TEXT_BYTES_MAX + "…".len());
+    }
+
+    #[test]
+    fn quotes_and_comments_neither_hide_nor_add_a_statement() {
+        for (text, kind) in [
+            ("SELECT ';--'; DROP TABLE t", Kinds::Definitions),
+            ("SELECT $a$;/*$a$, E'\\';--' AS \";--\";; DELETE FROM t", Kinds::Changes),
+            ("/* /* */ */ DROP TABLE t", Kinds::Definitions),
+            ("-- a\rDROP TABLE t", Kinds::Definitions),
+            ("SELECT '; DROP TABLE t' /* ; DROP TABLE t */", Kinds::All),
+        ] {
+            assert_eq!(kinds_of(text), kind, "{text}");
+        }
+    }
+
+    #[test]
+    fn some_kinds_depend_on_later_words() {
+        for (text, kind) in [
+            ("EXPLAIN (ANALYZE) INSERT INTO t VALUES (1)", Kinds::Changes),
+            ("PREPARE p (int) AS DELETE FROM t", Kinds::Changes),
+            ("EXPLAIN SELECT comment FROM t FOR UPDATE", Kinds::All),
+            ("SELECT a INTO u FROM t", Kinds::Definitions),
+        ] {
+            assert_eq!(kinds_of(text), kind, "{text}");
+        }
     }
 }
