@@ -137,6 +137,14 @@ impl Session {
     pub(super) fn open(&mut self, block: Block, modes: TransactionModes) -> Result<()> {
         self.info.begin_transaction();
         self.settings.begin();
+        let txn = self.new_txn(modes)?;
+        self.transaction = Transaction { txn: Some(txn), block, ..Transaction::default() };
+        self.limit_transaction();
+        Ok(())
+    }
+
+    /// Begins a transaction of the cluster with these modes, and records them in the settings.
+    fn new_txn(&self, modes: TransactionModes) -> Result<Box<Txn>> {
         let (isolation, isolation_name) = match modes.isolation {
             Some(isolation) => isolation,
             None => self.settings.with("default_transaction_isolation", isolation_named)?,
@@ -163,16 +171,13 @@ impl Session {
         let (session, reads) = (self.info.owner(), self.reads());
         let options = TxnOptions { isolation, read_only, lock_timeout, session, reads };
         let txn = self.shared.cluster.begin(self.info.database_id, options);
-        let txn = txn.with_undoable(self.info.mailbox.clone()).with_temporary_space(self.temporary.clone());
+        let mut txn =
+            txn.with_undoable(self.info.mailbox.clone()).with_temporary_space(self.temporary.clone());
         self.info.set_transaction(&txn);
-        self.transaction = Transaction { txn: Some(Box::new(txn)), block, ..Transaction::default() };
-        if self.quotas.limits_memory()
-            && let Some(txn) = &mut self.transaction.txn
-        {
+        if self.quotas.limits_memory() {
             txn.reserve_from(&self.quotas.resources.memory);
         }
-        self.limit_transaction();
-        Ok(())
+        Ok(Box::new(txn))
     }
 
     /// Starts or stops the timer for transaction_timeout. A running timer is not restarted, as in PostgreSQL.
@@ -238,7 +243,6 @@ impl Session {
             }
             return Ok(());
         }
-        let block = self.transaction.block;
         let modes = TransactionModes {
             isolation: match modes.isolation {
                 Some(isolation) => Some(isolation),
@@ -247,8 +251,10 @@ impl Session {
             read_only: modes.read_only.or(Some(was_read_only)),
             deferrable: modes.deferrable,
         };
-        // Nothing has been read or written, so that another transaction can take the place of this one.
-        self.open(block, modes)
+        // Nothing has been read or written, so another transaction of the cluster can take the place of this one. The session's part
+        // continues: the start time, the constraint modes, and the settings that a rollback restores.
+        self.transaction.txn = Some(self.new_txn(modes)?);
+        Ok(())
     }
 
     /// SET TRANSACTION SNAPSHOT.
