@@ -443,7 +443,7 @@ impl Session {
         }
         self.transaction.savepoints.truncate(index);
         self.settings.release(index + 1);
-        for portal in self.portals.values_mut() {
+        for portal in self.portals.values_mut().filter(|portal| !portal.is_held()) {
             portal.depth = portal.depth.min(index);
         }
         Ok(())
