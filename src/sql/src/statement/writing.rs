@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::context::StatementContext;
 use quiver_catalog::{Securable, Table};
 use quiver_parser::{BackupCommand, CopySource, CopyStatement, LockingClause, Parsed, Statement, writes};
+use quiver_types::tokens::{TokenKind, Tokens};
 
 /// The command name for the read-only transaction error, or `None` if the statement does not write.
 pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
@@ -13,9 +14,10 @@ pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
         Statement::Copy(copy) if let Some(write) = copied_write(copy) => return of_tree(write),
         Statement::Copy(copy) => (!copy.to).then_some("COPY FROM"),
         Statement::Ddl(_) | Statement::Admin(_) => {
-            let words = parsed.sql.split_ascii_whitespace().map(str::to_ascii_uppercase);
-            let mut words = words.filter(|word| word != "UNIQUE" && word != "COLLECTION");
-            let (verb, kind) = (words.next()?, words.next()?);
+            let words = Tokens::new(&parsed.sql).filter(|token| token.kind != TokenKind::Comment);
+            let mut words = words.filter(|word| !word.is("unique") && !word.is("collection"));
+            let mut next = || words.next().map(|word| word.text.to_ascii_uppercase()).unwrap_or_default();
+            let (verb, kind) = (next(), next());
             return Some(if verb == "TRUNCATE" {
                 "TRUNCATE TABLE".to_owned()
             } else {
