@@ -315,7 +315,8 @@ impl Settings {
         state.changed();
     }
 
-    fn checked(&self, name: &str, value: &str) -> Result<String> {
+    /// Checks a value without setting it, and returns the form in which it would be stored.
+    pub fn checked(&self, name: &str, value: &str) -> Result<String> {
         if let Some(holder) = Holder::of_setting(name) {
             return Err(holder.misplaced(name));
         }

@@ -1,6 +1,7 @@
 //! Saves and restores settings for transactions and savepoints.
 
 use crate::{SetScope, Settings, Values};
+use quiver_base::{Error, Result, SqlState};
 use std::sync::Arc;
 
 impl Settings {
@@ -10,6 +11,20 @@ impl Settings {
         let level = (state.current.clone(), state.lasting.clone());
         state.levels.clear();
         state.levels.push(level);
+    }
+
+    /// Sets `transaction_isolation` or `transaction_read_only` from within a query, when a transaction can only become read-only.
+    pub fn set_mode_in_query(&self, name: &str, value: &str) -> Result<String> {
+        let wanted = self.checked(name, value)?;
+        if self.show(name)? == wanted {
+            return Ok(wanted);
+        }
+        let message = match wanted.as_str() {
+            "on" => return self.set(name, "on", SetScope::Local),
+            "off" => "transaction read-write mode must be set before any query",
+            _ => "SET TRANSACTION ISOLATION LEVEL must be called before any query",
+        };
+        Err(Error::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
     }
 
     /// A savepoint begins.

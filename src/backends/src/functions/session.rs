@@ -277,13 +277,17 @@ fn set_config(context: &Arc<FunctionContext>) -> Function {
                 true => SetScope::Local,
                 false => SetScope::Session,
             };
-            let value = if values.is_null(row) { "" } else { values.value(row) };
-            if names.value(row).eq_ignore_ascii_case("role") {
-                set_role(&context.cluster().catalog(), settings, Some(value), scope)?;
-                out.append_value(value);
-                continue;
-            }
-            out.append_value(settings.set(names.value(row), value, scope)?);
+            let (name, value) = (names.value(row), values.is_valid(row).then(|| values.value(row)));
+            out.append_value(match (name.to_ascii_lowercase().as_str(), value) {
+                ("role", _) => {
+                    set_role(&context.cluster().catalog(), settings, Some(value.unwrap_or_default()), scope)?;
+                    settings.show(name)?
+                }
+                ("transaction_isolation" | "transaction_read_only", _) => {
+                    settings.set_mode_in_query(name, value.unwrap_or_default())?
+                }
+                _ => settings.set(name, value.unwrap_or_default(), scope)?,
+            });
         }
         Ok(Arc::new(out.finish()))
     })

@@ -188,11 +188,7 @@ impl Session {
                 "SET CONSTRAINTS"
             }
             SessionCommand::Reset(name) => {
-                self.ensure_transaction()?;
-                match name.to_ascii_lowercase().as_str() {
-                    "session_authorization" => self.authorize(None, SetScope::Session)?,
-                    _ => self.settings.reset(&name, SetScope::Session)?,
-                }
+                self.set(&name, None, SetScope::Session)?;
                 "RESET"
             }
             SessionCommand::ResetAll => {
@@ -297,16 +293,19 @@ impl Session {
         self.ensure_transaction()?;
         let mut modes = quiver_parser::session_command::TransactionModes::default();
         match (name.to_ascii_lowercase().as_str(), value) {
-            ("transaction_isolation", Some(value)) => {
-                modes.isolation = Some(isolation_named(&value.to_ascii_lowercase())?);
+            (mode @ ("transaction_isolation" | "transaction_read_only"), value) => {
+                let value = match value {
+                    Some(value) => self.settings.checked(mode, &value)?,
+                    None => self.settings.show(&format!("default_{mode}"))?,
+                };
+                match mode {
+                    "transaction_isolation" => modes.isolation = Some(isolation_named(&value)?),
+                    _ => modes.read_only = Some(value == "on"),
+                }
                 self.set_modes(modes)
             }
             ("role", Some(value)) => set_role(&self.visible_catalog(), &self.settings, Some(&value), scope),
             ("session_authorization", value) => self.authorize(value.as_deref(), scope),
-            ("transaction_read_only", Some(value)) => {
-                modes.read_only = quiver_types::decode::bool_word(&value);
-                self.set_modes(modes)
-            }
             (_, Some(value)) => {
                 // A value can name an object of the catalog.
                 self.settings.see_catalog(&self.visible_catalog(), self.info.database_id);
