@@ -195,8 +195,10 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
 fn set_value(args: &Args<'_>, context: &FunctionContext) -> Result<ArrayRef> {
     let (names, values, access) = (args.text(0)?, args.int8(1)?, context.access());
     let called = if args.count() > 2 { Some(args.bool(2)?) } else { None };
+    let mut out = Int64Builder::with_capacity(args.rows());
     for row in 0..args.rows() {
-        if names.is_null(row) || values.is_null(row) {
+        if names.is_null(row) || values.is_null(row) || called.as_ref().is_some_and(|it| it.is_null(row)) {
+            out.append_null();
             continue;
         }
         let sequence = context.permitted(&access, names.value(row), Privileges::UPDATE)?;
@@ -224,6 +226,7 @@ fn set_value(args: &Args<'_>, context: &FunctionContext) -> Result<ArrayRef> {
         if called {
             context.session.put_current_value(sequence.id, value);
         }
+        out.append_value(value);
     }
-    Ok(Arc::new(values))
+    Ok(Arc::new(out.finish()))
 }

@@ -247,14 +247,14 @@ pub(super) fn current_setting(context: &Arc<FunctionContext>, volatility: Volati
         let missing_ok = if args.count() > 1 { Some(args.bool(1)?) } else { None };
         let mut out = StringBuilder::new();
         for row in 0..args.rows() {
-            if names.is_null(row) {
+            if names.is_null(row) || missing_ok.as_ref().is_some_and(|ok| ok.is_null(row)) {
                 out.append_null();
                 continue;
             }
             match show(names.value(row)) {
                 Ok(value) => out.append_value(value),
                 Err(error) => match &missing_ok {
-                    Some(ok) if ok.is_valid(row) && ok.value(row) => out.append_null(),
+                    Some(ok) if ok.value(row) => out.append_null(),
                     _ => return Err(error),
                 },
             }
@@ -280,11 +280,17 @@ fn set_config(context: &Arc<FunctionContext>) -> Function {
             let (name, value) = (names.value(row), values.is_valid(row).then(|| values.value(row)));
             out.append_value(match (name.to_ascii_lowercase().as_str(), value) {
                 ("role", _) => {
-                    set_role(&context.cluster().catalog(), settings, Some(value.unwrap_or_default()), scope)?;
+                    set_role(&context.cluster().catalog(), settings, value, scope)?;
                     settings.show(name)?
                 }
                 ("transaction_isolation" | "transaction_read_only", _) => {
                     settings.set_mode_in_query(name, value.unwrap_or_default())?
+                }
+                // NULL means RESET. Only `set` refuses to change the session's identity.
+                (lower, None) if !matches!(lower, "is_superuser" | "session_authorization") => {
+                    settings.refuse_unprivileged(name)?;
+                    settings.reset(name, scope)?;
+                    settings.show(name)?
                 }
                 _ => settings.set(name, value.unwrap_or_default(), scope)?,
             });
