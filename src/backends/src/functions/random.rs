@@ -39,9 +39,19 @@ impl Source {
 }
 
 impl RandomNumbers {
-    /// Whether the session has called `setseed`.
+    /// Whether the session has set a seed.
     pub fn is_seeded(&self) -> bool {
         self.0.lock().seeded.is_some()
+    }
+
+    /// Runs SET seed.
+    pub fn set_seed(&self, value: &str) -> Result<()> {
+        let seed = value.trim().parse::<f64>().ok().filter(|seed| (-1.0..=1.0).contains(seed));
+        self.seed(seed.ok_or_else(|| {
+            let message = format!("invalid value for parameter \"seed\": \"{value}\"");
+            Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_hint("Give a number between -1 and 1.")
+        })?)
     }
 
     fn seed(&self, seed: f64) -> Result<()> {

@@ -306,6 +306,7 @@ impl Session {
             }
             ("role", Some(value)) => set_role(&self.visible_catalog(), &self.settings, Some(&value), scope),
             ("session_authorization", value) => self.authorize(value.as_deref(), scope),
+            ("seed", Some(value)) => self.info.random.set_seed(&value),
             (_, Some(value)) => {
                 // A value can name an object of the catalog.
                 self.settings.see_catalog(&self.visible_catalog(), self.info.database_id);

@@ -109,7 +109,7 @@ pub(super) fn placement(text: &str) -> Placement {
             "stdout" => beginning = Some((known, true)),
             word if word.ends_with("isolation") && OF_SESSION.contains(&known) => sets_isolation = true,
             "create" | "execute" if known == "explain" => return Placement::Leader,
-            "snapshot" if known == "set" => return Placement::Leader,
+            "seed" | "snapshot" if known == "set" => return Placement::Leader,
             // SET, SHOW or RESET of a setting such as quiver.consistency.
             "quiver" if ["set", "show", "reset"].contains(&known) => {}
             // Each node verifies its own files.
@@ -328,6 +328,7 @@ mod tests {
             "copy t from stdin",
             "copy t to '/tmp/x'",
             "set constraints all deferred",
+            "set seed = 0.5",
             "prepare x as select 1",
             "declare c cursor for select 1",
             "vacuum",
