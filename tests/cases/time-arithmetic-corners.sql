@@ -4,7 +4,7 @@ SELECT justify_interval('1 mon -1 hour'), justify_interval('-1 mon 1 hour'), jus
 CREATE TABLE periods (id int, opened date, closed date);
 INSERT INTO periods VALUES (1, NULL, 'infinity'), (2, '2024-01-01', '2024-01-05'), (3, '-infinity', NULL);
 SELECT id, closed - opened FROM periods ORDER BY id;
-SET TIME ZONE -5;
+SET TIME ZONE INTERVAL '-3:30';
 SELECT extract(year FROM timestamptz 'infinity'), date_part('epoch', timestamptz 'infinity'), extract(day FROM timestamptz 'infinity');
-SET TIME ZONE 5;
+SET TIME ZONE 5.75;
 SELECT extract(year FROM timestamptz '-infinity');
