@@ -122,16 +122,11 @@ pub(super) fn as_keys(
     values.iter().zip(columns).map(key).collect()
 }
 
-/// Which rows differ in any column.
+/// Which rows differ in any column. Arrays and composite values are compared item by item, and two NULLs are equal.
 pub(super) fn differing(one: &[ArrayRef], other: &[ArrayRef]) -> Result<BooleanArray> {
     let mut differ = BooleanArray::from(vec![false; one.first().map_or(0, |array| array.len())]);
     for (a, b) in one.iter().zip(other) {
-        let column = match a.data_type().is_nested() {
-            // Nested types are rare in keys, so their values are not compared and always count as different.
-            true => BooleanArray::from(vec![true; a.len()]),
-            false => distinct(a, b)?,
-        };
-        differ = or(&differ, &column)?;
+        differ = or(&differ, &unequal(a, b)?)?;
     }
     Ok(differ)
 }

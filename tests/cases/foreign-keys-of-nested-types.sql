@@ -1,0 +1,23 @@
+-- An UPDATE that leaves an array or a composite key as it is triggers no action of a foreign key
+CREATE TABLE p (k int[] PRIMARY KEY, v int);
+CREATE TABLE nulled (id int, k int[] REFERENCES p ON UPDATE SET NULL);
+CREATE TABLE restricted (k int[] REFERENCES p ON UPDATE RESTRICT);
+INSERT INTO p VALUES ('{1,2}', 0), ('{3,NULL}', 0), ('{}', 0);
+INSERT INTO nulled VALUES (1, '{1,2}'), (2, '{3,NULL}'), (3, '{}'), (4, NULL);
+INSERT INTO restricted VALUES ('{1,2}');
+UPDATE p SET k = k, v = 1;
+INSERT INTO p VALUES ('{1,2}', 2) ON CONFLICT (k) DO UPDATE SET v = excluded.v;
+SELECT * FROM nulled ORDER BY id;
+UPDATE p SET k = CASE WHEN k = '{}' THEN '{9}' ELSE k END;
+SELECT * FROM nulled ORDER BY id;
+UPDATE p SET k = '{1,2,3}' WHERE k = '{1,2}';
+UPDATE nulled SET k = '{7}' WHERE id = 4;
+CREATE TYPE pair AS (a int, b text);
+CREATE TABLE pairs (k pair PRIMARY KEY, v int);
+CREATE TABLE of_pairs (k pair REFERENCES pairs ON UPDATE SET NULL);
+INSERT INTO pairs VALUES ('(1,x)', 0);
+INSERT INTO of_pairs VALUES ('(1,x)');
+UPDATE pairs SET k = k, v = 1;
+SELECT * FROM of_pairs;
+UPDATE pairs SET k = '(1,y)';
+SELECT k IS NULL FROM of_pairs;
