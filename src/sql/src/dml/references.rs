@@ -99,20 +99,7 @@ impl References {
         let mut found = References::default();
         let is_enabled = |oid: u32| !table.disabled_foreign_keys.contains(&oid);
         for (constraint, key) in table.foreign_keys().filter(|(it, _)| is_enabled(it.id)) {
-            let parent = match key.table == table.id {
-                true => Some(table),
-                false => database.tables.get(&key.table),
-            };
-            let parent = parent.ok_or_else(|| Error::internal("a foreign key to a table that is gone"))?;
-            found.own.push(OwnKey {
-                table: table.clone(),
-                constraint: constraint.clone(),
-                key: key.clone(),
-                parent: parent.clone(),
-                places: places(table, &key.columns)?,
-                is_always_checked: key.validated
-                    && database.leaves(table).iter().any(|leaf| leaf.expiration().is_some()),
-            });
+            found.own.push(OwnKey::new(database, table, constraint, key)?);
         }
         found.is_routed = table.is_partitioned();
         let levels = std::iter::once(table).chain(database.ancestors(table));
@@ -240,6 +227,28 @@ fn none_null(arrays: &[ArrayRef]) -> Result<BooleanArray> {
 }
 
 impl OwnKey {
+    fn new(
+        database: &Database,
+        table: &Arc<Table>,
+        constraint: &Constraint,
+        key: &ForeignKey,
+    ) -> Result<OwnKey> {
+        let parent = match key.table == table.id {
+            true => Some(table),
+            false => database.tables.get(&key.table),
+        };
+        let parent = parent.ok_or_else(|| Error::internal("a foreign key to a table that is gone"))?;
+        Ok(OwnKey {
+            table: table.clone(),
+            constraint: constraint.clone(),
+            key: key.clone(),
+            parent: parent.clone(),
+            places: places(table, &key.columns)?,
+            is_always_checked: key.validated
+                && database.leaves(table).iter().any(|leaf| leaf.expiration().is_some()),
+        })
+    }
+
     fn referrer(&self) -> Referrer {
         Referrer { table: self.table.id, constraint: self.constraint.id }
     }

@@ -1,6 +1,6 @@
 //! Checks the rows that a table has already against one of its foreign keys.
 
-use super::{OwnKey, References, some_of};
+use super::{OwnKey, some_of};
 use arrow::array::ArrayRef;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use futures::TryStreamExt;
@@ -18,13 +18,12 @@ pub(crate) async fn verify(
     table: &Arc<Table>,
     constraint: u32,
 ) -> Result<()> {
-    let references = References::of(&ctx.txn.database(), table)?;
-    let Some(own) = references.own.iter().find(|own| own.constraint.id == constraint) else { return Ok(()) };
+    let Some(own) = own_key(ctx, table, constraint)? else { return Ok(()) };
     // A statement that names a partition deletes from it without a lock on the referenced table.
     for partition in ctx.txn.database().descendants(own.parent.id) {
         ctx.txn.lock_table(partition.id, TableLock::ShareRowExclusive).await?;
     }
-    match first_missing(ctx, table, own, KeyCheck::Validation).await? {
+    match first_missing(ctx, table, &own, KeyCheck::Validation).await? {
         Some(missing) => Err(own.not_present(ctx, &missing, 0)),
         None => Ok(()),
     }
@@ -37,11 +36,14 @@ pub(crate) async fn holds_for_old_rows(
     table: &Arc<Table>,
     constraint: u32,
 ) -> Result<bool> {
-    let references = References::of(&ctx.txn.database(), table)?;
-    let Some(own) = references.own.iter().find(|own| own.constraint.id == constraint) else {
-        return Ok(false);
-    };
-    Ok(first_missing(ctx, table, own, KeyCheck::Unlocked).await?.is_none())
+    let Some(own) = own_key(ctx, table, constraint)? else { return Ok(false) };
+    Ok(first_missing(ctx, table, &own, KeyCheck::Unlocked).await?.is_none())
+}
+
+/// A foreign key of a table. As in PostgreSQL, DISABLE TRIGGER ALL exempts writes from it, but not DDL.
+fn own_key(ctx: &StatementContext<'_>, table: &Arc<Table>, constraint: u32) -> Result<Option<OwnKey>> {
+    let found = table.foreign_keys().find(|(it, _)| it.id == constraint);
+    found.map(|(constraint, key)| OwnKey::new(&ctx.txn.database(), table, constraint, key)).transpose()
 }
 
 /// Some keys of a table's rows that the referenced table lacks.

@@ -1,0 +1,20 @@
+-- DDL checks a foreign key even while its triggers are disabled
+CREATE TABLE p (id int PRIMARY KEY);
+CREATE TABLE c (p int);
+ALTER TABLE c ADD CONSTRAINT to_p FOREIGN KEY (p) REFERENCES p NOT VALID;
+ALTER TABLE c DISABLE TRIGGER ALL;
+INSERT INTO c VALUES (1);
+ALTER TABLE c VALIDATE CONSTRAINT to_p;
+SELECT convalidated FROM pg_constraint WHERE conname = 'to_p';
+INSERT INTO p VALUES (1);
+ALTER TABLE c VALIDATE CONSTRAINT to_p;
+SELECT convalidated FROM pg_constraint WHERE conname = 'to_p';
+ALTER TABLE c ALTER p TYPE bigint USING p + 1;
+SELECT * FROM c;
+CREATE TABLE split (id int PRIMARY KEY) PARTITION BY LIST (id);
+CREATE TABLE one PARTITION OF split FOR VALUES IN (1);
+CREATE TABLE of_split (id int REFERENCES split);
+INSERT INTO split VALUES (1);
+INSERT INTO of_split VALUES (1);
+ALTER TABLE of_split DISABLE TRIGGER ALL;
+ALTER TABLE split DETACH PARTITION one;
