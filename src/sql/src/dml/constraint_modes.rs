@@ -2,7 +2,7 @@
 
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::{ConstraintKind, Database};
+use quiver_catalog::{ConstraintKind, Database, Table};
 
 /// Sets the mode of the named constraints, or of all if none is named. Those that become immediate are checked now.
 pub(crate) async fn set_constraints(
@@ -16,7 +16,12 @@ pub(crate) async fn set_constraints(
         ctx.pending.modes().set_all(deferred);
     }
     for (schema, name) in names {
-        for constraint in named(&database, schema.as_deref(), name, &path)? {
+        let found = named(&database, schema.as_deref(), name, &path)?;
+        if deferred && found.contains(&None) {
+            let message = format!("constraint \"{name}\" is not deferrable");
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        for constraint in found.into_iter().flatten() {
             ctx.pending.modes().set(constraint, deferred);
         }
     }
@@ -38,7 +43,8 @@ pub(crate) async fn set_constraints(
 }
 
 /// The oids of the foreign keys, constraint triggers and indexes of constraints with a name, in the first schema that has one.
-fn named(database: &Database, schema: Option<&str>, name: &str, path: &[String]) -> Result<Vec<u32>> {
+/// `None` stands for a constraint that is not deferrable.
+fn named(database: &Database, schema: Option<&str>, name: &str, path: &[String]) -> Result<Vec<Option<u32>>> {
     let schemas: Vec<&str> = match schema {
         Some(schema) => vec![schema],
         None => path.iter().map(String::as_str).collect(),
@@ -60,6 +66,10 @@ fn named(database: &Database, schema: Option<&str>, name: &str, path: &[String])
                     ConstraintKind::Check { .. } => None,
                 }
             }));
+            for (constraint, _) in table.foreign_keys().filter(|(it, key)| it.name == name && key.deferrable)
+            {
+                found.extend(inherited_copies(database, table, constraint.id).into_iter().map(Some));
+            }
             found.extend(
                 table
                     .triggers
@@ -69,12 +79,21 @@ fn named(database: &Database, schema: Option<&str>, name: &str, path: &[String])
             );
         }
         if !found.is_empty() {
-            let message = format!("constraint \"{name}\" is not deferrable");
-            return found
-                .into_iter()
-                .collect::<Option<_>>()
-                .ok_or_else(|| Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+            return Ok(found);
         }
     }
     Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("constraint \"{name}\" does not exist")))
+}
+
+/// The oids of the copies that partitions have of a foreign key. They can have other names, and be in other schemas.
+fn inherited_copies(database: &Database, table: &Table, constraint: u32) -> Vec<u32> {
+    let mut copies = Vec::new();
+    for partition in database.partitions(table.id) {
+        let mut own = partition.foreign_keys().map(|(it, _)| it.id);
+        if let Some(copy) = own.find(|id| partition.parent_constraint(*id) == Some(constraint)) {
+            copies.push(copy);
+            copies.extend(inherited_copies(database, partition, copy));
+        }
+    }
+    copies
 }
