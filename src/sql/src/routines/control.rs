@@ -251,10 +251,7 @@ impl<'a> Frame<'a> {
                     "cannot perform transaction commands inside a cursor loop that is not read-only";
                 return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
             }
-            Action::EndTransaction { commits } => {
-                Box::pin(self.hold_cursors_of_loops()).await?;
-                Box::pin(self.ctx.end_transaction(*commits)).await?
-            }
+            Action::EndTransaction { commits } => Box::pin(self.end_transaction(*commits)).await?,
             Action::Open { cursor, query, scrolls } => Box::pin(self.open(*cursor, query, *scrolls)).await?,
             Action::Fetch { cursor, movement, into } => {
                 Box::pin(self.fetch(*cursor, *movement, into)).await?

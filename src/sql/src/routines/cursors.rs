@@ -142,18 +142,22 @@ impl Frame<'_> {
         })
     }
 
-    /// Before a transaction ends, reads the remaining rows of the loops that are running, and closes the cursors that could no longer
-    /// lock theirs.
-    pub(super) async fn hold_cursors_of_loops(&mut self) -> Result<()> {
+    /// COMMIT or ROLLBACK, which closes all cursors. Those of the running loops read their remaining rows first, and are set aside meanwhile.
+    pub(super) async fn end_transaction(&mut self, commits: bool) -> Result<()> {
         let names: Vec<String> = {
-            let open = &mut self.ctx.calls.cursors.lock().open;
-            open.retain(|_, it| it.is_of_loop || it.rest.is_none());
-            open.keys().cloned().collect()
+            let open = &self.ctx.calls.cursors.lock().open;
+            open.iter().filter(|(_, it)| it.is_of_loop).map(|(name, _)| name.clone()).collect()
         };
-        for name in names {
-            self.load(&name, |_| usize::MAX).await?;
+        for name in &names {
+            self.load(name, |_| usize::MAX).await?;
         }
-        Ok(())
+        let held: Vec<_> = {
+            let open = &mut self.ctx.calls.cursors.lock().open;
+            names.iter().filter_map(|name| open.remove_entry(name)).collect()
+        };
+        let ended = self.ctx.end_transaction(commits).await;
+        self.ctx.calls.cursors.lock().open.extend(held);
+        ended
     }
 
     /// FETCH, or MOVE if it has no targets.
