@@ -149,7 +149,8 @@ impl Import {
         positions: &[usize],
         columns: &[ArrayRef],
     ) -> Result<()> {
-        let written = self.writer.write(ctx, positions, columns, &WantedDefaults::new()).await;
+        let count = rows.batch.num_rows();
+        let written = self.writer.write(ctx, positions, columns, count, &WantedDefaults::new()).await;
         written.map_err(|error| {
             within(error, self.writer.refused_row.map_or_else(|| rows.span(), |row| rows.place(row)))
         })

@@ -67,6 +67,8 @@ pub(crate) struct CopyIn {
     started: bool,
     ended: bool,
     batch_bytes: usize,
+    /// The rows of the current batch. They have no builder if no column is copied.
+    batch_rows: usize,
     fields: Vec<Option<Vec<u8>>>,
     /// The input column and the row of each default marker in the current batch.
     markers: Vec<(usize, usize)>,
@@ -106,6 +108,7 @@ impl CopyIn {
             started: false,
             ended: false,
             batch_bytes: 0,
+            batch_rows: 0,
             fields: Vec::new(),
             markers: Vec::new(),
             memory,
@@ -115,7 +118,7 @@ impl CopyIn {
 
     /// Parses complete rows until the buffer has none left or a batch is full. Returns whether parsing should continue.
     fn parse(&mut self, last: bool) -> Result<bool> {
-        while self.batch_bytes < BATCH_BYTES && self.builder_rows() < BATCH_ROWS {
+        while self.batch_bytes < BATCH_BYTES && self.batch_rows < BATCH_ROWS {
             if self.ended {
                 if self.options.format == Format::Binary && !self.buffer.is_empty() {
                     let error = binary::bad("received copy data after EOF marker");
@@ -131,7 +134,7 @@ impl CopyIn {
                 Format::Binary => self.tuple(last)?,
             };
             self.batch_bytes += before - self.buffer.len();
-            self.row_lines.resize(self.builder_rows(), self.line);
+            self.row_lines.resize(self.batch_rows, self.line);
             if !more {
                 if self.buffer.len() > ROW_BYTES_MAX {
                     return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "COPY row is too long"));
@@ -140,10 +143,6 @@ impl CopyIn {
             }
         }
         Ok(true)
-    }
-
-    fn builder_rows(&self) -> usize {
-        self.builders.first().map_or(0, ColumnBuilder::len)
     }
 
     fn text_line(&mut self, last: bool) -> Result<bool> {
@@ -241,7 +240,7 @@ impl CopyIn {
                 return Err(self.at(error, self.line, &Part::Text(line)));
             }
             fields[index] = None;
-            self.markers.push((index, self.builder_rows()));
+            self.markers.push((index, self.batch_rows));
         }
         Ok(())
     }
@@ -322,6 +321,7 @@ impl CopyIn {
             };
             appended.map_err(|error| self.at(error, self.line, &Part::Value(index, Some(bytes))))?;
         }
+        self.batch_rows += 1;
         Ok(())
     }
 
@@ -374,6 +374,7 @@ impl CopyIn {
                         }
                     }
                 }
+                self.batch_rows += 1;
                 self.buffer.advance(length);
                 Ok(true)
             }
@@ -402,7 +403,7 @@ impl CopyIn {
 
     async fn write(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
         self.batch_bytes = 0;
-        let (rows, mut wanted) = (self.builder_rows(), BTreeMap::new());
+        let (rows, mut wanted) = (self.batch_rows, BTreeMap::new());
         for (index, row) in self.markers.drain(..) {
             wanted.entry(self.positions[index]).or_insert_with(|| vec![false; rows])[row] = true;
         }
@@ -419,8 +420,8 @@ impl CopyIn {
         given: &[ArrayRef],
         wanted: &WantedDefaults,
     ) -> Result<()> {
-        let lines = std::mem::take(&mut self.row_lines);
-        let written = self.writer.write(ctx, &self.positions, given, wanted).await;
+        let (rows, lines) = (std::mem::take(&mut self.batch_rows), std::mem::take(&mut self.row_lines));
+        let written = self.writer.write(ctx, &self.positions, given, rows, wanted).await;
         written.map_err(|error| match self.writer.refused_row.and_then(|row| lines.get(row)) {
             Some(line) => error.raised_in(&format!("COPY {}, line {line}", self.writer.table.name)),
             None => error,
@@ -432,7 +433,7 @@ impl CopyIn {
         let (mut first_row, mut has_more) = (0, true);
         while has_more {
             has_more = self.parse(false)?;
-            let rows = self.builder_rows();
+            let rows = self.batch_rows;
             let mut given: Vec<ArrayRef> = self.builders.iter_mut().map(ColumnBuilder::finish).collect();
             for (at, index) in self.withheld.iter().enumerate() {
                 let (markers, columns) = (&given[*index], self.withheld.len());
@@ -506,7 +507,7 @@ impl CopySink for CopyIn {
         rows: Bytes,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            if !self.buffer.is_empty() || self.builder_rows() > 0 {
+            if !self.buffer.is_empty() || self.batch_rows > 0 {
                 return Err(Error::internal("a parcel follows other COPY data"));
             }
             self.count(rows.len())?;

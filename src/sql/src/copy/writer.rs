@@ -68,16 +68,17 @@ impl TableWriter {
         })
     }
 
-    /// Inserts rows. `positions` says which live column each of the `given` arrays fills.
+    /// Inserts a number of `rows`. `positions` says which live column each of the `given` arrays fills.
     pub(super) async fn write(
         &mut self,
         ctx: &mut StatementContext<'_>,
         positions: &[usize],
         given: &[ArrayRef],
+        rows: usize,
         wanted: &WantedDefaults,
     ) -> Result<()> {
         let calls = ctx.open_calls(true);
-        let written = Box::pin(self.write_in_pieces(ctx, positions, given, wanted)).await;
+        let written = Box::pin(self.write_in_pieces(ctx, positions, given, rows, wanted)).await;
         calls.close(ctx);
         written
     }
@@ -87,15 +88,16 @@ impl TableWriter {
         ctx: &mut StatementContext<'_>,
         positions: &[usize],
         given: &[ArrayRef],
+        all: usize,
         wanted: &WantedDefaults,
     ) -> Result<()> {
-        let (mut first, all) = (0, given.first().map_or(0, |column| column.len()));
+        let mut first = 0;
         while first < all {
             let size = self.size.get_or_insert_with(|| PieceSize::new(ctx, self.is_row_by_row));
             let rows = size.next(ctx, all - first);
             let values: Vec<ArrayRef> = given.iter().map(|column| column.slice(first, rows)).collect();
             let wanted = wanted.iter().map(|(position, all)| (*position, all.slice(first, rows))).collect();
-            self.write_batch(ctx, positions, &values, &wanted).await.inspect_err(|_| {
+            self.write_batch(ctx, positions, &values, rows, &wanted).await.inspect_err(|_| {
                 self.refused_row =
                     if rows == 1 { Some(first) } else { self.refused_row.map(|at| first + at) };
             })?;
@@ -129,9 +131,9 @@ impl TableWriter {
         ctx: &mut StatementContext<'_>,
         positions: &[usize],
         given: &[ArrayRef],
+        rows: usize,
         wanted: &WantedDefaults,
     ) -> Result<()> {
-        let rows = given.first().map_or(0, |column| column.len());
         let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
         let default_values = DefaultValues { cluster: &cluster, session: &session };
         let live = live_columns(&self.table).len();
