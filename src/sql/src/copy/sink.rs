@@ -32,6 +32,8 @@ pub(super) const BATCH_ROWS: usize = 16_384;
 const PARCEL_BYTES_MAX: usize = 32 << 20;
 /// The maximum size of a row.
 const ROW_BYTES_MAX: usize = 1 << 30;
+/// An incomplete row of up to this size is parsed again whenever more input arrives.
+const SHORT_ROW_BYTES: usize = 64 << 10;
 
 /// The maximum number of characters of a line or value that an error shows.
 const SHOWN_MAX: usize = 100;
@@ -56,6 +58,8 @@ pub(crate) struct CopyIn {
     options: Options,
     style: Arc<CastStyle>,
     buffer: BytesMut,
+    /// The buffer is not parsed until it has this many bytes, or the input ends.
+    awaited_bytes: usize,
     /// The leading bytes of an incomplete character.
     begun: Vec<u8>,
     /// The number of input lines so far, including the header.
@@ -81,6 +85,12 @@ pub(crate) struct CopyIn {
 /// Up to this many buffered bytes are not charged to the memory limit.
 const UNCOUNTED_BYTES: usize = 1 << 20;
 
+/// The size at which an incomplete row is parsed again. Each attempt starts at its first byte, so trying a long row after every message
+/// would take quadratic time.
+pub(super) fn awaited_bytes(incomplete: usize) -> usize {
+    if incomplete > SHORT_ROW_BYTES { (incomplete + incomplete / 4).min(ROW_BYTES_MAX) } else { 0 }
+}
+
 impl CopyIn {
     pub(super) fn new(
         writer: TableWriter,
@@ -101,6 +111,7 @@ impl CopyIn {
             options,
             writer,
             buffer: BytesMut::new(),
+            awaited_bytes: 0,
             begun: Vec::new(),
             line: 0,
             row_lines: Vec::new(),
@@ -478,8 +489,11 @@ impl CopySink for CopyIn {
                 None => self.buffer.extend_from_slice(&bytes),
                 Some(encoding) => self.take_converted(encoding, &bytes, false)?,
             }
-            while self.parse(false)? {
-                self.write(ctx).await?;
+            if self.buffer.len() >= self.awaited_bytes {
+                while self.parse(false)? {
+                    self.write(ctx).await?;
+                }
+                self.awaited_bytes = awaited_bytes(self.buffer.len());
             }
             self.count(self.buffer.len())
         })

@@ -133,6 +133,20 @@ fn options_are_checked() {
 }
 
 #[test]
+fn a_long_row_is_parsed_in_linear_time() {
+    let (row, message) = (64 << 20, 8 << 10);
+    let (mut awaited, mut parsed) = (0, 0);
+    for buffered in (message..row).step_by(message) {
+        if buffered >= awaited {
+            parsed += buffered;
+            awaited = sink::awaited_bytes(buffered);
+        }
+    }
+    assert!(parsed < 6 * row);
+    assert_eq!(sink::awaited_bytes(message), 0);
+}
+
+#[test]
 fn binary_tuples_are_taken_whole() {
     assert!(binary::header(b"PGCOPY\n", false).unwrap().is_none());
     assert!(binary::header(b"nonsense", false).is_err());
