@@ -186,10 +186,16 @@ impl Options {
     fn check(&self, seen: &[&str], to: bool) -> Result<()> {
         let has = |name: &str| seen.contains(&name);
         if self.format == Format::Binary {
-            for name in ["delimiter", "null", "default", "header"] {
+            for name in ["delimiter", "null", "default"] {
                 if has(name) {
                     return Err(syntax(format!("cannot specify {} in BINARY mode", name.to_uppercase())));
                 }
+            }
+            if self.header != Header::None {
+                return Err(Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "cannot specify HEADER in BINARY mode",
+                ));
             }
         }
         if self.format != Format::Csv {

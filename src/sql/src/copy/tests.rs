@@ -114,7 +114,7 @@ fn csv_fields_may_hold_line_ends_and_quotes() {
 
 #[test]
 fn options_are_checked() {
-    let fails = |list: &[(&str, &str)]| {
+    let parse = |list: &[(&str, &str)]| {
         let list: Vec<CopyOption> = list
             .iter()
             .map(|(name, value)| CopyOption {
@@ -123,8 +123,11 @@ fn options_are_checked() {
                 all: false,
             })
             .collect();
-        Options::parse(&list, false, None).unwrap_err().message().to_owned()
+        Options::parse(&list, false, None)
     };
+    let fails = |list: &[(&str, &str)]| parse(list).unwrap_err().message().to_owned();
+    assert!(parse(&[("format", "binary"), ("header", "false")]).is_ok());
+    assert_eq!(fails(&[("format", "binary"), ("header", "true")]), "cannot specify HEADER in BINARY mode");
     assert_eq!(fails(&[("format", "xml")]), "COPY format \"xml\" not recognized");
     assert_eq!(fails(&[("delimiter", "ab")]), "COPY delimiter must be a single one-byte character");
     assert_eq!(fails(&[("quote", "'")]), "COPY quote available only in CSV mode");
