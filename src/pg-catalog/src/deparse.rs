@@ -264,8 +264,7 @@ pub(super) fn constraint_definition(
         ConstraintKind::Check { sql, not_valid, no_inherit, .. } => {
             let own = if *no_inherit { " NO INHERIT" } else { "" };
             let left = if *not_valid { " NOT VALID" } else { "" };
-            let usual = |sql: &str| expression_text(table, sql, pretty);
-            format!("CHECK ({}){own}{left}", qualified::text_or(context, Some(table), sql, usual))
+            format!("CHECK ({}){own}{left}", check_condition(context, table, sql, pretty))
         }
         ConstraintKind::Exclusion { index } => {
             own(*index).map(|it| exclusion_definition(context, table, it, pretty)).unwrap_or_default()
@@ -273,6 +272,11 @@ pub(super) fn constraint_definition(
         }
         ConstraintKind::ForeignKey(key) => foreign_key_definition(context, table, key),
     }
+}
+
+/// The condition of a check constraint, as `pg_constraint.conbin` shows it.
+pub(super) fn check_condition(context: &CatalogContext, table: &Table, sql: &str, pretty: bool) -> String {
+    qualified::text_or(context, Some(table), sql, |sql| expression_text(table, sql, pretty))
 }
 
 /// When a constraint is checked, if it has an index.

@@ -5,7 +5,7 @@ use super::relations::numbers;
 use crate::context::CatalogContext;
 use crate::context::fixed_rows::rows_with;
 use crate::context::rows::Rows;
-use crate::deparse::{constraint_definition, key_deferral};
+use crate::deparse::{check_condition, key_deferral};
 use quiver_base::ColumnId;
 use quiver_catalog::{Constraint, ConstraintKind, Deferral, ForeignKey, ReferentialAction, Table};
 use quiver_types::catalog::fixed;
@@ -30,7 +30,7 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
         ConstraintKind::ForeignKey(key) => ("f", key.index.0, numbers(&key.columns)),
     };
     let expression = || match &constraint.kind {
-        ConstraintKind::Check { .. } => Some(constraint_definition(context, table, constraint, false)),
+        ConstraintKind::Check { sql, .. } => Some(check_condition(context, table, sql, false)),
         _ => None,
     };
     if let ConstraintKind::ForeignKey(key) = &constraint.kind {

@@ -94,7 +94,7 @@ pub(crate) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("confdeltype", " ".into()),
                 ("confmatchtype", " ".into()),
                 ("conislocal", true.into()),
-                ("conbin", definition(context, it, check, false).into()),
+                ("conbin", condition(context, it, check, false).into()),
             ]);
         }
     }
@@ -105,14 +105,15 @@ pub(crate) fn constraint_definition(context: &CatalogContext, oid: u32, pretty: 
     let mut domains = context.database.domains.values();
     domains.find_map(|it| {
         it.checks.iter().find(|check| check.id == oid).map(|check| {
-            definition(context, it, check, pretty) + if check.is_unvalidated { " NOT VALID" } else { "" }
+            let validity = if check.is_unvalidated { " NOT VALID" } else { "" };
+            format!("CHECK ({}){validity}", condition(context, it, check, pretty))
         })
     })
 }
 
-fn definition(context: &CatalogContext, domain: &Domain, check: &DomainCheck, pretty: bool) -> String {
+fn condition(context: &CatalogContext, domain: &Domain, check: &DomainCheck, pretty: bool) -> String {
     let usual = || condition_of_value(&check.sql, &domain.base, pretty);
     let qualified = qualified::is_wanted(context)
         .then(|| qualified::expression_over(context, None, Some(&domain.base), &check.sql));
-    format!("CHECK ({})", qualified.flatten().unwrap_or_else(usual))
+    qualified.flatten().unwrap_or_else(usual)
 }
