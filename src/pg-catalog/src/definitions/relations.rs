@@ -341,6 +341,8 @@ fn push_column(
     let dropped_name = format!("........pg.dropped.{number}........");
     let identity = column.identity.map_or("", |it| if it.always { "a" } else { "d" });
     let key = Securable::Column(TableId(relation), column.id);
+    // A domain has its modifier in pg_type. A dump learns of a second pair of brackets only from the column's modifier.
+    let has_modifier = column.domain.is_none() || matches!(column.ty, SqlType::MultiArray(_));
     rows.push([
         ("attrelid", relation.into()),
         ("attacl", acl_of(context, context.database.acls.get(&key).map(AsRef::as_ref))),
@@ -353,7 +355,7 @@ fn push_column(
         ("attlen", i64::from(length).into()),
         ("attnum", number.into()),
         ("attcacheoff", (-1).into()),
-        ("atttypmod", oids::declared_modifier(&column.ty).into()),
+        ("atttypmod", if has_modifier { oids::declared_modifier(&column.ty) } else { -1 }.into()),
         (
             "attndims",
             (i32::from(column.ty.is_array()) + i32::from(matches!(column.ty, SqlType::MultiArray(_)))).into(),
