@@ -7,3 +7,13 @@ WHERE conname IN ('above_zero', 'in_stock', 'bounded') ORDER BY 1;
 CREATE DOMAIN code AS varchar(8);
 CREATE TABLE articles (own varchar(8), single code, several code[]);
 SELECT attname, atttypmod, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'articles'::regclass AND attnum > 0 ORDER BY attnum;
+-- A type is hidden by another type earlier in the search path, and not by a sequence.
+CREATE SCHEMA tenant;
+CREATE TYPE public.status AS ENUM ('open');
+CREATE TYPE tenant.status AS ENUM ('closed');
+CREATE DOMAIN tenant.stock AS int;
+CREATE SEQUENCE tenant.code;
+SET search_path = tenant, public;
+SELECT n.nspname, t.typname, pg_type_is_visible(t.oid), format_type(t.oid, NULL), format_type(t.typarray, NULL)
+FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace WHERE t.typname IN ('status', 'stock', 'code') ORDER BY 1, 2;
+RESET search_path;

@@ -100,6 +100,17 @@ impl CatalogContext {
         false
     }
 
+    /// Whether an unqualified name would find a user-defined type or a row type of this schema first.
+    pub(super) fn is_type_visible(&self, schema: u32, name: &str) -> bool {
+        let has_type = |candidate: u32| {
+            candidate != quiver_types::catalog::PG_CATALOG
+                && (type_names::relation_named(self, candidate, name).is_some()
+                    || type_names::enum_type_named(self, candidate, name).is_some())
+        };
+        !quiver_parser::is_type_of_postgresql(name)
+            && self.search_path().into_iter().find(|it| *it == schema || has_type(*it)) == Some(schema)
+    }
+
     /// A relation's name, qualified with its schema unless the search path finds it.
     pub(super) fn shown_relation(&self, schema: u32, name: &str) -> String {
         match self.is_visible(schema, name) {

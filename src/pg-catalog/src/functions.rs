@@ -107,7 +107,7 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_table_is_visible", Returns::Bool, pg_table_is_visible),
     ("pg_type_is_visible", Returns::Bool, |context, args| {
         match oid(args, 0).and_then(|oid| names::made_type(context, oid)) {
-            Some((schema, name, _)) => Ok(Value::Bool(context.is_visible(schema, &name))),
+            Some((schema, name, _)) => Ok(Value::Bool(context.is_type_visible(schema, &name))),
             None => is_visible(args, "pg_type", "typnamespace"),
         }
     }),

@@ -187,7 +187,7 @@ pub(crate) fn type_text(context: &CatalogContext, oid: u32, modifier: Option<i32
             _ => name,
         };
     };
-    let name = match context.is_visible(schema, &name) && !quiver_parser::is_type_of_postgresql(&name) {
+    let name = match context.is_type_visible(schema, &name) {
         true => quote_ident(&name),
         false => format!("{}.{}", quote_ident(&context.schema_name(schema)), quote_ident(&name)),
     };
