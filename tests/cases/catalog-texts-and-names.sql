@@ -17,3 +17,6 @@ SET search_path = tenant, public;
 SELECT n.nspname, t.typname, pg_type_is_visible(t.oid), format_type(t.oid, NULL), format_type(t.typarray, NULL)
 FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace WHERE t.typname IN ('status', 'stock', 'code') ORDER BY 1, 2;
 RESET search_path;
+SELECT to_regclass('stock'::regclass::oid::text), to_regtype('23'), to_regclass(''), to_regclass('a..b'), to_regclass('"stock');
+SELECT to_regprocedure('refund(no_such_type)') IS NULL, to_regprocedure('refund') IS NULL, to_regoperator('=(int4,no_such_type)') IS NULL;
+SELECT 'refund(no_such_type)'::regprocedure;

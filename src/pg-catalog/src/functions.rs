@@ -378,11 +378,15 @@ fn col_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
 /// Implements `to_regclass` and similar functions, which return NULL where a cast would fail because the object does not exist.
 fn optional_name(context: &CatalogContext, args: Arguments<'_>, ty: &SqlType) -> Result<Value> {
     let Some(name) = text(args, 0) else { return Ok(Value::Null) };
-    if name.trim().parse::<u32>().is_ok() {
-        return Ok(Value::Null);
-    }
+    // The name is ambiguous or malformed, or it is a signature with an unknown type.
+    let finds_nothing = [
+        SqlState::AMBIGUOUS_FUNCTION,
+        SqlState::INVALID_NAME,
+        SqlState::INVALID_TEXT_REPRESENTATION,
+        SqlState::UNDEFINED_OBJECT,
+    ];
     match references::find(context, ty, name) {
-        Err(error) if error.state() == SqlState::AMBIGUOUS_FUNCTION => Ok(Value::Null),
+        Err(error) if finds_nothing.contains(&error.state()) => Ok(Value::Null),
         found => Ok(found?.map_or(Value::Null, |oid| Value::Int(oid.into()))),
     }
 }
