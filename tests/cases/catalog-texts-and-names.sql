@@ -20,3 +20,5 @@ RESET search_path;
 SELECT to_regclass('stock'::regclass::oid::text), to_regtype('23'), to_regclass(''), to_regclass('a..b'), to_regclass('"stock');
 SELECT to_regprocedure('refund(no_such_type)') IS NULL, to_regprocedure('refund') IS NULL, to_regoperator('=(int4,no_such_type)') IS NULL;
 SELECT 'refund(no_such_type)'::regprocedure;
+SELECT 'public.vector(3)'::regtype, to_regtype('pg_catalog.varchar(3)[]'), to_regtype('public.no_such_type(3)');
+SELECT 'round(numeric(10,2), int)'::regprocedure, to_regprocedure('refund(numeric(10,2))') IS NULL;

@@ -217,7 +217,9 @@ pub(crate) fn regtype(context: &CatalogContext, text: &str) -> Result<Option<u32
     if let Some(oid) = spelled_type(text) {
         return Ok(Some(oid));
     }
-    let parts = split_name(text)?;
+    // Only a built-in type can have a modifier, as in `public.vector(3)`.
+    let modified = text.strip_suffix(')').and_then(|it| it.rsplit_once('(')).map(|(name, _)| name);
+    let parts = split_name(modified.unwrap_or(text))?;
     let Some(name) = parts.last() else { return Ok(None) };
     let fixed = |schema: u32| {
         types().iter().find(|(_, it)| it.name == *name && it.schema == schema).map(|(oid, _)| *oid)
@@ -226,7 +228,7 @@ pub(crate) fn regtype(context: &CatalogContext, text: &str) -> Result<Option<u32
         crate::context::type_names::row_type_named(context, schema, name)
             .or_else(|| crate::context::type_names::enum_type_named(context, schema, name))
     };
-    let in_schema = |schema: u32| fixed(schema).or_else(|| made(schema));
+    let in_schema = |schema: u32| fixed(schema).or_else(|| made(schema).filter(|_| modified.is_none()));
     Ok(match parts.len() {
         // The extension's types are found regardless of the search path.
         1 => context.search_path().into_iter().find_map(in_schema).or_else(|| fixed_type(name)),

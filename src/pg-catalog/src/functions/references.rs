@@ -4,7 +4,7 @@
 use crate::context::CatalogContext;
 use crate::context::names::{
     format_type, quote_ident, regclass, regclass_name, regproc, regproc_name, regtype, regtype_name,
-    split_name,
+    split_name, type_list,
 };
 use crate::definitions::schema_objects::shown_name;
 use crate::definitions::text_search;
@@ -170,7 +170,7 @@ fn signature(types_named: Types<'_>, text: &str, kind: &str) -> Result<(String, 
     let inner = text[open + 1..].trim_end().strip_suffix(')');
     let inner = inner.ok_or_else(|| bad("expected a right parenthesis".to_owned()))?;
     let mut types = Vec::new();
-    for name in inner.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+    for name in type_list(inner).map(str::trim) {
         if kind == "operator" && name.eq_ignore_ascii_case("none") {
             types.push(None);
             continue;
