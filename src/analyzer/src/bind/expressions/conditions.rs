@@ -2,12 +2,13 @@
 
 use super::{bare, calls, literals, rows, subquery_forms};
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::{boxed, has_subquery, native, untyped};
+use crate::bind::build::{boxed, has_subquery, native, null, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::functions::vectors::equality_operand;
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::quantified::quantified;
 use crate::bind::operators::{between, choices, conditions};
+use crate::bind::types::keys::check_equality;
 use datafusion::logical_expr::expr::{Case, InList, Like};
 use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{Expr, Operator, lit};
@@ -106,12 +107,19 @@ impl Analyzer<'_> {
             _ => vec![(self.expr(left)?, self.expr(right)?)],
         };
         let typing = self.typing();
-        let test = |(left, right)| {
+        let is_distinct = op == Operator::IsDistinctFrom;
+        let test = |(left, right): (Expr, Expr)| -> Result<Expr> {
+            // A value can be tested against NULL even if its type has no equality operator.
+            for (value, other) in [(&left, &right), (&right, &left)] {
+                if *other == null() && check_equality(&typing.of(value)?).is_err() {
+                    let value = boxed(value.clone());
+                    return Ok(if is_distinct { Expr::IsNotNull(value) } else { Expr::IsNull(value) });
+                }
+            }
             let (left, right, ..) = typing.pair(left, right, "=")?;
             Ok(native(equality_operand(left, &typing)?, op, equality_operand(right, &typing)?))
         };
         let tests = pairs.into_iter().map(test).collect::<Result<Vec<_>>>()?;
-        let is_distinct = op == Operator::IsDistinctFrom;
         let all = conditions::in_turns(tests, if is_distinct { disjunction } else { conjunction });
         Ok(all.unwrap_or_else(|| lit(!is_distinct)))
     }
