@@ -8,6 +8,7 @@ use crate::bind::build::{
 };
 use crate::bind::clause::Clause;
 use crate::bind::names::columns::seen_from_within;
+use crate::bind::names::scope::Match;
 use crate::bind::types::casts::can_assign;
 use crate::bind::types::keys::with_one_zero;
 use datafusion::common::ScalarValue;
@@ -38,7 +39,7 @@ impl Analyzer<'_> {
         for (count, clause) in [(offset, Clause::Offset), (limit, Clause::Limit)] {
             if let Some(ast::Expr::Identifier(name)) = count
                 && self.variables().is_none()
-                && input.schema().has_column_with_unqualified_name(&folded(name))
+                && self.is_own_column(&input, &folded(name))
             {
                 let message = format!("argument of {} must not contain variables", clause.name());
                 return Err(at_span(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message), name.span));
@@ -69,6 +70,15 @@ impl Analyzer<'_> {
             return self.limited_by_subquery(limit);
         }
         Ok(LogicalPlan::Limit(with_limited_fusions(limit)?))
+    }
+
+    /// Whether a name in a count means a column of the limited rows. An output that is not a column of their FROM clause has no
+    /// qualifier, and does not hide the column of an outer query.
+    fn is_own_column(&self, rows: &LogicalPlan, name: &str) -> bool {
+        let is_outer = self.levels().any(|scope| !matches!(scope.column(name), Match::None));
+        rows.schema()
+            .iter()
+            .any(|(qualifier, field)| field.name() == name && (qualifier.is_some() || !is_outer))
     }
 
     /// WITH TIES keeps the rows whose rank is at most the position of the last row that the limit keeps.
