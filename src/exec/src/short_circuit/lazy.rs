@@ -27,7 +27,7 @@ use std::sync::Arc;
 /// The function that wraps the expression.
 #[derive(Debug)]
 struct Lazy {
-    /// The text of the expression, for EXPLAIN and to tell filters apart.
+    /// The text of the expression, for EXPLAIN. Different expressions may have the same text.
     text: String,
     /// The expression, in which columns `0`, `1`, … stand for the arguments.
     expr: Expr,

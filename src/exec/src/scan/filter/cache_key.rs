@@ -1,6 +1,7 @@
 //! The key under which the rows of a filter are cached. It contains everything on which those rows depend.
 
 use crate::context::Statement;
+use crate::expressions::large_constant::LargeConstant;
 use crate::expressions::lists::Listed;
 use crate::expressions::params::Param;
 use crate::short_circuit::inlined;
@@ -129,26 +130,71 @@ pub(super) fn name(
     for column in columns {
         write!(name, "{column} ").ok()?;
     }
-    write!(Capped(&mut name), "{predicate:?}").ok()?;
-    let listed = predicate.apply(|expr| {
-        if let Some(list) = Listed::list_of(expr) {
-            name.push(' ');
-            name.push_str(list.digest()?);
-        }
-        if let Some(literal) = expr.downcast_ref::<Literal>() {
-            disambiguate(literal.value(), &mut name)?;
-        }
-        // A text search configuration can be altered, though the functions that read it count as immutable.
-        let call = expr.downcast_ref::<ScalarFunctionExpr>();
-        if let Some(fingerprint) = call.and_then(|call| text_search::fingerprint(call.fun())) {
-            name.push_str(&format!(" {fingerprint}"));
-        }
-        Ok(TreeNodeRecursion::Continue)
-    });
-    listed.ok()?;
+    describe(predicate, &mut name).ok()?;
     if let Some(seen) = seen {
         name.push(' ');
         name.push_str(seen);
     }
     Some(name)
+}
+
+/// Appends a text that identifies an expression. Fails if that text would be too long.
+fn describe(whole: &Arc<dyn PhysicalExpr>, name: &mut String) -> Result<()> {
+    write!(Capped(&mut *name), "{whole:?}")?;
+    whole.apply(|expr| {
+        if let Some(list) = Listed::list_of(expr) {
+            name.push(' ');
+            name.push_str(list.digest()?);
+        }
+        if let Some(literal) = expr.downcast_ref::<Literal>() {
+            disambiguate(literal.value(), name)?;
+        }
+        // The name of a lazy function omits the items of sets and the types of casts.
+        if let Some(inner) = inlined(expr)? {
+            describe(&inner, name)?;
+        }
+        let call = expr.downcast_ref::<ScalarFunctionExpr>();
+        if call.is_some_and(|call| call.fun().inner().is::<LargeConstant>()) {
+            return Err(fmt::Error.into());
+        }
+        // A text search configuration can be altered, though the functions that read it count as immutable.
+        if let Some(fingerprint) = call.and_then(|call| text_search::fingerprint(call.fun())) {
+            name.push_str(&format!(" {fingerprint}"));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+    use crate::short_circuit::lowered_expr;
+    use arrow::array::{ArrayRef, Int32Array};
+    use arrow::datatypes::{DataType, Field};
+    use datafusion::common::DFSchema;
+    use datafusion::execution::context::ExecutionProps;
+    use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
+    use datafusion::logical_expr::{ScalarUDF, col, lit};
+    use datafusion::physical_expr::create_physical_expr;
+
+    /// The key of `n = ANY (items) OR 100 / n > 1`, which is a lazy function because the division can fail.
+    fn key_with(items: [i32; 2]) -> String {
+        let schema = DFSchema::try_from(Schema::new(vec![Field::new("n", DataType::Int32, true)])).unwrap();
+        let items: ArrayRef = Arc::new(Int32Array::from(items.to_vec()));
+        let set = ScalarUDF::new_from_impl(Listed::of_parts(&items, false, false).unwrap());
+        let condition = set.call(vec![col("n")]).or((lit(100) / col("n")).gt(lit(1)));
+        let props = ExecutionProps::new();
+        let lazy = lowered_expr(condition, &schema, &props).unwrap();
+        let lazy = create_physical_expr(&lazy, &schema, &props, &PhysicalPlanningContext::default()).unwrap();
+        assert!(inlined(&lazy).unwrap().is_some());
+        name(&lazy, &[ColumnId(1)], None).unwrap()
+    }
+
+    #[test]
+    fn lists_within_a_lazy_function_are_told_apart() {
+        assert_eq!(key_with([1, 2]), key_with([1, 2]));
+        assert_ne!(key_with([1, 2]), key_with([1, 3]));
+    }
 }
