@@ -3,6 +3,7 @@
 use super::members::Members;
 use crate::bm25::Score;
 use crate::expressions::columns::{Output, outputs_of, same, substitute};
+use crate::operators::rounds::may_vary;
 use crate::scan::CollectionScanExec;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNode;
@@ -48,9 +49,8 @@ impl Pipeline {
             return if partitions.fetch().is_none() { Self::below(partitions.input()) } else { Ok(None) };
         }
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
-            let Some(mut below) = Self::below(projection.input())? else { return Ok(None) };
-            below.project(&outputs_of(projection))?;
-            return Ok(Some(below));
+            let Some(below) = Self::below(projection.input())? else { return Ok(None) };
+            return below.projected(&outputs_of(projection));
         }
         if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
             return Self::of_join(join);
@@ -61,6 +61,10 @@ impl Pipeline {
         }
         let Some(mut below) = Self::below(filter.input())? else { return Ok(None) };
         let predicate = below.over_table(filter.predicate().clone())?;
+        // The filter would test another value of a volatile output than the one that is returned.
+        if may_vary(&predicate) {
+            return Ok(None);
+        }
         below.filters.extend(split_conjunction(&predicate).into_iter().cloned());
         if let Some(kept) = filter.projection() {
             below.outputs = kept.iter().map(|index| below.outputs[*index].clone()).collect();
@@ -77,12 +81,15 @@ impl Pipeline {
         Ok(Self::below(join.left())?.map(|below| below.joined(members, kind)).transpose()?.flatten())
     }
 
-    /// The pipeline below a semi-join, an anti-join or a mark join. `None` if it has such a join already.
+    /// The pipeline below a semi-join, an anti-join or a mark join. `None` if it has such a join already, or if the key is volatile.
     pub(super) fn joined(mut self, mut members: Members, kind: JoinType) -> Result<Option<Pipeline>> {
         if self.members.is_some() {
             return Ok(None);
         }
         members.key = self.over_table(members.key)?;
+        if may_vary(&members.key) {
+            return Ok(None);
+        }
         let (key, test) = (members.key.clone(), members.column(&self.scan.table_schema));
         let both = |left, op, right| Arc::new(BinaryExpr::new(left, op, right)) as Arc<dyn PhysicalExpr>;
         // The test is NULL for a NULL key, as IN is. EXISTS is false for it.
@@ -116,11 +123,21 @@ impl Pipeline {
         })
     }
 
-    /// Puts a projection on top.
-    pub(super) fn project(&mut self, outputs: &[Output]) -> Result<()> {
+    /// Puts a projection on top. Returns `None` if it reads a volatile output twice, which would then have two values.
+    pub(super) fn projected(mut self, outputs: &[Output]) -> Result<Option<Pipeline>> {
+        let mut is_read = vec![false; self.outputs.len()];
+        for (expr, _) in outputs {
+            let repeats_volatile = expr.exists(|part| {
+                let Some(at) = part.downcast_ref::<Column>().map(Column::index) else { return Ok(false) };
+                Ok(std::mem::replace(&mut is_read[at], true) && may_vary(&self.outputs[at].0))
+            })?;
+            if repeats_volatile {
+                return Ok(None);
+            }
+        }
         let outputs = outputs.iter().map(|(expr, name)| Ok((self.over_table(expr.clone())?, name.clone())));
         self.outputs = outputs.collect::<Result<_>>()?;
-        Ok(())
+        Ok(Some(self))
     }
 
     /// Rewrites an expression over the pipeline's outputs as an expression over the table's columns.

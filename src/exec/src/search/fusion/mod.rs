@@ -190,7 +190,8 @@ impl<'a> Call<'a> {
         }
         pipeline.outputs.push((super::shards::score_column(&pipeline.scan.table_schema), "rrf".to_owned()));
         for (_, outputs) in self.projections.iter().rev() {
-            pipeline.project(outputs)?;
+            let Some(projected) = pipeline.projected(outputs)? else { return Ok(None) };
+            pipeline = projected;
         }
         let ranking = Ranking::Fusion(Fusion { rankings, parameters, wants_all });
         let goal = Goal { options: ASCENDING, wanted, matches_only: false };
