@@ -149,8 +149,11 @@ fn collects_in_order(aggregate: &Aggregate) -> bool {
         ),
         _ => true,
     };
-    let sorted = |plan: &LogicalPlan| Ok(matches!(plan, LogicalPlan::Sort(_)));
-    aggregate.aggr_expr.iter().any(shows) && aggregate.input.exists(sorted).unwrap_or(true)
+    aggregate.aggr_expr.iter().any(shows) && has_sort(&aggregate.input)
+}
+
+fn has_sort(plan: &LogicalPlan) -> bool {
+    plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(_)))).unwrap_or(true)
 }
 
 /// The result of an aggregate over no rows, or `None` if that is unknown.
@@ -220,6 +223,8 @@ fn wanted(subquery: &LogicalPlan) -> Option<Wanted<'_>> {
     };
     Some(match under.as_ref() {
         LogicalPlan::Sort(sort) => Wanted { value, plan: &sort.input, first: true, order: sort.expr.clone() },
+        // A sorted subquery in FROM decides which row is the first, and groups would lose that order.
+        other if has_sort(other) => return None,
         _ => Wanted { value: column(&limit.input)?, plan: &limit.input, first: true, order: Vec::new() },
     })
 }
