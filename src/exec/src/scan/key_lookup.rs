@@ -290,8 +290,10 @@ pub(crate) fn find(
         return None;
     }
     let types: Vec<DataType> = fields.iter().map(|field| field.data_type().clone()).collect();
+    // An index may list a column twice, and one condition then serves both.
+    let has_repeats = (1..fields.len()).any(|at| fields[..at].contains(&fields[at]));
     // For other types, equal values may have different keys, and unequal values the same key.
-    let is_all = conjuncts.len() == fields.len() && types.iter().all(DataType::is_integer);
+    let is_all = conjuncts.len() == fields.len() && !has_repeats && types.iter().all(DataType::is_integer);
     Some(KeyLookup { index: Some(index.id), name: index.name.clone(), allowed, types, is_all, routed: None })
 }
 
