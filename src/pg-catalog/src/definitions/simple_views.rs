@@ -55,6 +55,7 @@ impl SimpleView {
             _ if select.projection.iter().filter_map(expression).any(calls_aggregate) => {
                 return Err("that return aggregate functions");
             }
+            _ if select.qualify.is_some() => return Err("containing QUALIFY"),
             _ if !select.named_window.is_empty()
                 || select.projection.iter().any(
                     |it| matches!(expression(it), Some(Expr::Function(call)) if call.over.is_some()),
