@@ -18,6 +18,7 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_functions::equality_key;
 use quiver_parser::folded;
 use quiver_types::from_datafusion;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// A target, and the direction and the collation in which it is sorted.
@@ -46,7 +47,8 @@ impl SortKey {
 }
 
 impl Analyzer<'_> {
-    /// Analyses the keys of an ORDER BY. A repeated key has no effect and is left out.
+    /// Analyses the keys of an ORDER BY. A repeated key is left out, unless it can break the ties of a nondeterministic
+    /// collation.
     pub(super) fn order_by(
         &mut self,
         written: &[OrderByExpr],
@@ -56,7 +58,11 @@ impl Analyzer<'_> {
         for key in written {
             let (target, collation) = self.target_of(&key.expr, targets, Clause::OrderBy)?;
             keys::check_order(&self.typing().of(&targets.exprs[target])?)?;
-            if order.iter().all(|known| known.target != target) {
+            let is_repeated = order.iter().any(|known| {
+                known.target == target
+                    && (known.collation == collation || !known.collation.is_nondeterministic())
+            });
+            if !is_repeated {
                 let Sort { asc, nulls_first, .. } = sort(null(), &key.options);
                 order.push(SortKey { target, asc, nulls_first, collation });
             }
@@ -81,6 +87,9 @@ impl Analyzer<'_> {
                 collations.push(collation);
             }
         }
+        // The order must begin with exactly one key for each of these targets.
+        let mut seen = HashSet::new();
+        order.retain(|key| !on.contains(&key.target) || seen.insert(key.target));
         if !order.iter().take(on.len()).all(|key| on.contains(&key.target)) {
             let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
             return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));

@@ -125,7 +125,7 @@ impl Derivation {
         field
     }
 
-    fn is_nondeterministic(&self) -> bool {
+    pub(in crate::bind) fn is_nondeterministic(&self) -> bool {
         matches!(self, Derivation::Explicit(collation) if !collation.is_deterministic())
     }
 
