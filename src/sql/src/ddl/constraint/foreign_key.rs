@@ -96,9 +96,18 @@ impl TableMaker {
     /// The referenced table, which may be the one being created.
     fn parent(&self, ctx: &StatementContext<'_>, name: &ast::ObjectName) -> Result<Arc<Table>> {
         let name = split(ctx, name)?;
-        let is_own_schema = name.schema.as_ref().is_none_or(|schema| *schema == self.schema_name);
-        if name.name == self.table.name && is_own_schema {
-            return Ok(Arc::new(self.table.clone()));
+        if name.name == self.table.name {
+            let (database, own) = (ctx.txn.database(), self.table.schema);
+            let path = name.schema.clone().map_or_else(|| ctx.settings.search_path(), |schema| vec![schema]);
+            let first = path
+                .iter()
+                .filter_map(|schema| database.schema_named(schema))
+                .map(|schema| schema.id)
+                .find(|id| *id == own || database.table_named(*id, &name.name).is_some());
+            // Released versions accept a table's bare name although its schema is not in the search path.
+            if first.map_or(name.schema.is_none(), |id| id == own) {
+                return Ok(Arc::new(self.table.clone()));
+            }
         }
         let found = table_of_kind(ctx, &name, false)?;
         Ok(if found.id == self.table.id { Arc::new(self.table.clone()) } else { found })
