@@ -17,7 +17,7 @@ use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Binder, Clause, RelationName};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
+use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId, split_name};
 use quiver_catalog::{
     CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database, Identity, Table,
 };
@@ -536,17 +536,24 @@ fn shown(expr: &ast::Expr) -> ast::Expr {
     expr
 }
 
-/// Returns the sequence's name if a default is `nextval('s')`.
+/// Returns the sequence's name if a default is the built-in `nextval` of a constant.
 fn sequence_in(expr: &ast::Expr) -> Option<RelationName> {
     let ast::Expr::Function(function) = expr else { return None };
-    if !function.name.to_string().to_lowercase().ends_with("nextval") {
+    let name: Vec<String> = function.name.0.iter().filter_map(|part| part.as_ident().map(folded)).collect();
+    if name != ["nextval"] && name != ["pg_catalog", "nextval"] {
         return None;
     }
     let ast::FunctionArguments::List(list) = &function.args else { return None };
-    let text = list.args.first()?.to_string();
-    let text = text.split("::").next()?.trim_matches('\'');
-    let mut parts = text.rsplit('.').map(|part| part.trim_matches('"').to_owned());
-    Some(RelationName { name: parts.next()?, schema: parts.next() })
+    let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(argument))] = list.args.as_slice() else {
+        return None;
+    };
+    let mut argument = argument;
+    while let ast::Expr::Cast { expr: operand, .. } = argument {
+        argument = operand;
+    }
+    let ast::Expr::Value(constant) = argument else { return None };
+    let mut parts = split_name(&constant.value.clone().into_string()?).ok()?;
+    Some(RelationName { name: cut(&parts.pop()?), schema: parts.pop() })
 }
 
 /// Sends the "…, skipping" notice of IF EXISTS or IF NOT EXISTS.
