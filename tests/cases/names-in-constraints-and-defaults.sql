@@ -17,3 +17,10 @@ CREATE TABLE numbered (a bigint DEFAULT my_nextval('q'), b bigint DEFAULT nextva
 INSERT INTO numbered DEFAULT VALUES RETURNING *;
 CREATE TABLE computed (a bigint DEFAULT nextval('q'::text || '2'));
 INSERT INTO computed DEFAULT VALUES RETURNING *;
+CREATE TABLE child (id int PRIMARY KEY, parent int CONSTRAINT to_parent REFERENCES t);
+CREATE INDEX to_parent ON child (parent);
+ALTER INDEX to_parent RENAME TO by_parent;
+ALTER INDEX child_pkey RENAME TO to_parent;
+ALTER TABLE child RENAME CONSTRAINT child_pkey TO t_pkey;
+ALTER INDEX child_pkey RENAME TO child_key;
+SELECT conname FROM pg_constraint WHERE conrelid = 'child'::regclass ORDER BY 1;

@@ -416,9 +416,12 @@ pub(super) async fn rename_index(
         return Err(Error::new(SqlState::DUPLICATE_TABLE, format!("relation \"{new}\" already exists")));
     }
     let mut maker = TableMaker::new(ctx, (*found).clone());
-    let old = maker.table.indexes[position].name.clone();
+    let id = found.indexes[position].id;
+    if found.constraint_of(id).is_some() {
+        maker.check_constraint_name(&new)?;
+    }
     maker.table.indexes[position].name.clone_from(&new);
-    for constraint in maker.table.constraints.iter_mut().filter(|constraint| constraint.name == old) {
+    for constraint in maker.table.constraints.iter_mut().filter(|it| it.kind.own_index() == Some(id)) {
         constraint.name.clone_from(&new);
     }
     let edits: Vec<CatalogEdit> = maker.finish(ctx);

@@ -379,6 +379,10 @@ fn as_kept(ty: &SqlType) -> SqlType {
 }
 
 fn rename_constraint(maker: &mut TableMaker, old: &str, new: &str) -> Result<()> {
+    let has_index = maker.table.constraints.iter().any(|it| it.name == old && it.kind.own_index().is_some());
+    if has_index && maker.is_taken(new) {
+        return Err(Error::new(SqlState::DUPLICATE_TABLE, format!("relation \"{new}\" already exists")));
+    }
     let table = &mut maker.table;
     if table.constraints.iter().any(|constraint| constraint.name == new) {
         return Err(Error::new(
