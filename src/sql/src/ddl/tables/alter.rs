@@ -321,13 +321,7 @@ async fn add_missing(
     // The column's own sequence does not exist yet, so no value is taken from it here.
     if !has_default || own_values {
         if column.not_null && has_rows {
-            return Err(Error::new(
-                SqlState::NOT_NULL_VIOLATION,
-                format!(
-                    "column \"{}\" of relation \"{}\" contains null values",
-                    column.name, maker.table.name
-                ),
-            ));
+            return Err(contains_nulls(&maker.table, &column.name));
         }
         return Ok(());
     }
@@ -364,9 +358,16 @@ async fn add_missing(
                 datafusion::logical_expr::lit(quiver_types::only_value(&value).map_err(from_datafusion)?);
             maker.conversions.push(Conversion::of_new(&maker.table, column.id, value));
         }
+    } else if column.not_null && has_rows {
+        return Err(contains_nulls(&maker.table, &column.name));
     }
     maker.new_not_null.clear();
     Ok(())
+}
+
+fn contains_nulls(table: &Table, column: &str) -> Error {
+    let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
+    Error::new(SqlState::NOT_NULL_VIOLATION, message)
 }
 
 /// The type in which a value is stored. An enum is stored as its number, because labels may be renamed.
