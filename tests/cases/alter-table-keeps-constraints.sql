@@ -5,3 +5,18 @@ ALTER TABLE t ADD tenant text NOT NULL DEFAULT current_setting('app.tenant', tru
 ALTER TABLE t ADD code varchar(5) NOT NULL DEFAULT NULL::varchar;
 ALTER TABLE t ADD k int PRIMARY KEY DEFAULT nullif(1, 1);
 SELECT * FROM t;
+CREATE TABLE tree (id text PRIMARY KEY, parent text REFERENCES tree);
+INSERT INTO tree VALUES ('1', NULL), ('2', '1');
+ALTER TABLE tree ALTER id TYPE int USING id::int;
+ALTER TABLE tree ALTER id TYPE int USING id::int, ALTER parent TYPE int USING parent::int;
+ALTER TABLE tree ALTER id TYPE bigint USING id + 100;
+SELECT id + 0, parent FROM tree ORDER BY 1;
+CREATE TABLE parents (id int PRIMARY KEY);
+CREATE TABLE orphans (parent int);
+INSERT INTO parents VALUES (1);
+INSERT INTO orphans VALUES (2);
+ALTER TABLE orphans ADD CONSTRAINT known FOREIGN KEY (parent) REFERENCES parents NOT VALID;
+ALTER TABLE parents ADD token uuid DEFAULT gen_random_uuid();
+ALTER TABLE parents ALTER id TYPE bigint;
+ALTER TABLE orphans ALTER parent TYPE bigint;
+SELECT convalidated FROM pg_constraint WHERE conname = 'known';

@@ -56,13 +56,17 @@ pub(in crate::ddl) async fn alter_tree(
         let Some(partition) = ctx.txn.database().tables.get(&partition.id).cloned() else { continue };
         alter_found(ctx, &partition, &repeated).await?;
     }
-    if repeated
-        .iter()
-        .any(|action| matches!(action, TableAction::AlterColumn(_, ColumnAction::SetType { .. })))
-    {
-        for partitioned in std::iter::once(&altered).chain(&partitions).filter(|it| it.is_partitioned()) {
-            verify_referrers(ctx, partitioned).await?;
-        }
+    for partitioned in std::iter::once(&altered).chain(&partitions).filter(|it| it.is_partitioned()) {
+        let retyped: Vec<_> = repeated
+            .iter()
+            .filter_map(|action| match action {
+                TableAction::AlterColumn(name, ColumnAction::SetType { .. }) => {
+                    column(partitioned, name).map(|it| it.id)
+                }
+                _ => None,
+            })
+            .collect();
+        verify_referrers(ctx, partitioned, &retyped).await?;
     }
     Ok(())
 }

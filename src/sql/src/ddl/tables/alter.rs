@@ -5,7 +5,7 @@ use super::retype::{Conversion, move_rows, rewrite};
 use super::validation::{
     check_rows, has_rows, no_constraint, validate, validate_beside_writers, verify_referrers,
 };
-use crate::ddl::constraint::foreign_key::forget;
+use crate::ddl::constraint::foreign_key::{check_all_types, forget};
 use crate::ddl::constraint::{TableMaker, skipping};
 use crate::ddl::done;
 use crate::ddl::drop::{drop_column_objects, drop_referrers_of_index};
@@ -50,6 +50,11 @@ pub(in crate::ddl) async fn alter_found(
     for action in ordered {
         apply(ctx, &mut maker, action).await?;
     }
+    let converted: Vec<ColumnId> = maker.conversions.iter().map(|conversion| conversion.column).collect();
+    // One statement may change both sides of a table's foreign key to itself, so their types are compared only now.
+    if converted.iter().any(|id| usize::from(id.0) <= found.columns.len()) {
+        check_all_types(ctx, &maker.table)?;
+    }
     maker.add_later_foreign_keys(ctx)?;
     // The time to live follows a renamed column after the statement, as all definitions do.
     if !matches!(actions, [TableAction::RenameColumn { .. }]) {
@@ -79,9 +84,7 @@ pub(in crate::ddl) async fn alter_found(
     for key in foreign_keys {
         verify(ctx, &table, key).await?;
     }
-    if !conversions.is_empty() {
-        verify_referrers(ctx, &table).await?;
-    }
+    verify_referrers(ctx, &table, &converted).await?;
     done("ALTER TABLE")
 }
 

@@ -2,7 +2,6 @@
 //! rows. A rewrite reads the newest rows under the statement's exclusive lock and writes them to new shards.
 
 use crate::conform::conform;
-use crate::ddl::constraint::foreign_key::check_all_types;
 use crate::ddl::constraint::{TableMaker, exclusion};
 use crate::ddl::drop::generated_from;
 use crate::ddl::index::class::{Method, key_class, vector_class};
@@ -33,7 +32,7 @@ use std::sync::Arc;
 /// A column whose values a rewrite replaces.
 #[derive(Clone, Debug)]
 pub(in crate::ddl) struct Conversion {
-    column: ColumnId,
+    pub(super) column: ColumnId,
     /// The column's type before the conversion.
     old: SqlType,
     /// The column's new value, as an expression over the old row.
@@ -118,13 +117,13 @@ pub(in crate::ddl) fn change_type(
     }
     maker.table.columns[place].ty = new;
     retype_index_expressions(ctx, &mut maker.table, id)?;
-    check_all_types(ctx, &maker.table)?;
     maker.conversions.push(Conversion { column: id, old: column.ty, value, from_sequence: false });
     let checks = maker.table.constraints.iter().filter(
         |constraint| matches!(&constraint.kind, ConstraintKind::Check { columns, not_valid: false, .. } if columns.contains(&id)),
     );
     maker.new_checks.extend(checks.map(|constraint| constraint.name.clone()));
-    let foreign_keys = maker.table.foreign_keys().filter(|(_, key)| key.columns.contains(&id));
+    let foreign_keys =
+        maker.table.foreign_keys().filter(|(_, key)| key.validated && key.columns.contains(&id));
     maker.new_foreign_keys.extend(foreign_keys.map(|(constraint, _)| constraint.id));
     for index in maker.table.indexes.iter().filter(|index| index.reads(id)) {
         check_index(ctx, &maker.table, index)?;

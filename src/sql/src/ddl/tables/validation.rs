@@ -69,11 +69,23 @@ pub(super) async fn validate_beside_writers(
     }
 }
 
-/// Validates the other tables' foreign keys that reference a table whose values have changed.
-pub(in crate::ddl) async fn verify_referrers(ctx: &mut StatementContext<'_>, table: &Table) -> Result<()> {
-    for referrer in table.referrers.iter().filter(|referrer| referrer.table != table.id) {
-        let found = ctx.txn.database().tables.get(&referrer.table).cloned();
-        if let Some(found) = found {
+/// Checks again the valid foreign keys that reference columns whose values have changed, including the table's own.
+pub(in crate::ddl) async fn verify_referrers(
+    ctx: &mut StatementContext<'_>,
+    table: &Table,
+    changed: &[ColumnId],
+) -> Result<()> {
+    if changed.is_empty() {
+        return Ok(());
+    }
+    for referrer in &table.referrers {
+        let Some(found) = ctx.txn.database().tables.get(&referrer.table).cloned() else { continue };
+        let is_affected = found.foreign_keys().any(|(constraint, key)| {
+            constraint.id == referrer.constraint
+                && key.validated
+                && key.referenced.iter().any(|column| changed.contains(column))
+        });
+        if is_affected {
             verify(ctx, &found, referrer.constraint).await?;
         }
     }
