@@ -347,10 +347,13 @@ pub(super) fn drop_column_objects(
     let own = maker.table.id;
     let what =
         format!("column {} of table {}", maker.table.columns[usize::from(id.0) - 1].name, maker.table.name);
+    let gone: Vec<_> = maker.table.indexes.iter().filter(|it| it.reads(id)).map(|it| it.id).collect();
+    // A foreign key also needs the columns that its unique index merely includes.
+    let is_needed = |key: &ForeignKey| key.referenced.contains(&id) || gone.contains(&key.index);
     // Foreign keys that include the column are dropped with it.
-    let is_left = |key: &ForeignKey| key.referenced.contains(&id) && !key.columns.contains(&id);
+    let is_left = |key: &ForeignKey| is_needed(key) && !key.columns.contains(&id);
     drop_references_to_itself(ctx, maker, &what, is_left, cascade)?;
-    drop_own_referrers(ctx, maker, what, |key| key.referenced.contains(&id), cascade)?;
+    drop_own_referrers(ctx, maker, what, is_needed, cascade)?;
     let of_column = |(_, key): &(_, &ForeignKey)| key.columns.contains(&id);
     let foreign_keys: Vec<_> =
         maker.table.foreign_keys().filter(of_column).map(|(constraint, _)| constraint.clone()).collect();
@@ -375,7 +378,6 @@ pub(super) fn drop_column_objects(
         }
         ctx.notices.push(cascades(kept));
     }
-    let gone: Vec<_> = table.indexes.iter().filter(|index| index.reads(id)).map(|index| index.id).collect();
     table.indexes.retain(|index| !gone.contains(&index.id));
     table.constraints.retain(|constraint| match &constraint.kind {
         ConstraintKind::Check { columns, .. } => !columns.contains(&id),
