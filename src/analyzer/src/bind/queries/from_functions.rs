@@ -2,9 +2,9 @@
 
 use super::from::scan;
 use super::read_parquet::READ_PARQUET;
-use super::set_returning::lift_sets;
+use super::set_returning::{has_set, lift_sets};
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
-use crate::bind::build::{UniqueNames, boxed, computed_once, one_row, project, untyped};
+use crate::bind::build::{UniqueNames, boxed, computed_once, contains, one_row, project, replace, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::expressions::calls::{function_name, plain_argument};
 use crate::bind::expressions::set_returning::{lists, populated, populated_kind, returns_set, unnested};
@@ -67,6 +67,23 @@ fn lists_records(list: &Expr) -> bool {
     let Expr::ScalarFunction(call) = list else { return false };
     matches!(fixed_type(&call.func), Some(SqlType::Array(item)) if matches!(**item, SqlType::Record(_)))
         && call.func.name().ends_with("_list")
+}
+
+/// Computes each volatile argument once if several columns have a copy of it, as `json_each` and WITH ORDINALITY make them.
+fn with_shared_arguments(mut input: LogicalPlan, args: &[Expr], values: &mut [Expr]) -> Result<LogicalPlan> {
+    for (at, arg) in args.iter().enumerate() {
+        let count_in = |exprs: &[Expr]| exprs.iter().filter(|it| contains(it, |part| part == arg)).count();
+        // The copies of two equal arguments cannot be told apart, and must not share a value.
+        if has_set(arg) || count_in(args) > 1 || count_in(values) < 2 {
+            continue;
+        }
+        let mut shared = arg.clone();
+        input = computed_once(input, &mut shared, &format!("volatile argument {at}"))?;
+        for value in values.iter_mut() {
+            replace(value, |part| (part == arg).then(|| shared.clone()))?;
+        }
+    }
+    Ok(input)
 }
 
 impl<'t> Call<'t> {
@@ -176,7 +193,7 @@ impl Analyzer<'_> {
         self.scope.clause = Clause::FromFunction;
         let is_alone = functions.calls.len() == 1;
         let (mut names, mut values, mut all_lists) = (Vec::new(), Vec::new(), Vec::new());
-        let mut input = one_row();
+        let (mut input, mut volatile_args) = (one_row(), Vec::new());
         for call in &functions.calls {
             if let Some(found) = self.routine_call(&call.written, &call.args, false)? {
                 if !is_alone {
@@ -220,6 +237,7 @@ impl Analyzer<'_> {
                 };
                 return Ok(AnalyzedQuery::new(plan, names));
             }
+            volatile_args.extend(args.iter().filter(|arg| arg.is_volatile()).cloned());
             let Outputs { mut columns, mut lists } = self.outputs(call, args)?;
             for (name, value) in std::mem::take(&mut columns) {
                 let value = self.with_written_subscripts(&call.name, &call.args, value)?;
@@ -261,6 +279,7 @@ impl Analyzer<'_> {
             names.push("ordinality".to_owned());
             values.push(unnested(typing.call("ordinals_list", all_lists)?, &typing)?);
         }
+        let input = with_shared_arguments(input, &volatile_args, &mut values)?;
         let input = lift_sets(input, &mut values)?;
         let mut taken = UniqueNames::beside(&input);
         let values =
