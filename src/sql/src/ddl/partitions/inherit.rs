@@ -6,6 +6,7 @@ use crate::ddl::constraint::foreign_key::forget;
 use crate::ddl::drop::drop_referrers_of_index;
 use crate::ddl::index::key::{self, key_names};
 use crate::ddl::names::choose;
+use crate::ddl::tables::validation::validate;
 use crate::dml::verify;
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
@@ -225,6 +226,11 @@ impl TableMaker {
                 return match own.kind {
                     ConstraintKind::Check { no_inherit: true, .. } => {
                         Err(conflict(name, "non-inherited", &self.table))
+                    }
+                    // The parent's constraint is valid only if the rows of all partitions satisfy it.
+                    ConstraintKind::Check { not_valid: true, .. } if !not_valid => {
+                        let id = own.id;
+                        validate(self, name).map(|()| id)
                     }
                     _ => Ok(own.id),
                 };

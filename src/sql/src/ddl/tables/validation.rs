@@ -22,7 +22,7 @@ pub(super) fn no_constraint(table: &Table, name: &str) -> Error {
 }
 
 /// VALIDATE CONSTRAINT: marks a constraint as valid, and notes that all rows must be checked.
-pub(super) fn validate(maker: &mut TableMaker, name: &str) -> Result<()> {
+pub(in crate::ddl) fn validate(maker: &mut TableMaker, name: &str) -> Result<()> {
     let missing = no_constraint(&maker.table, name);
     let constraint = maker.table.constraints.iter_mut().find(|it| it.name == name).ok_or(missing)?;
     match &mut constraint.kind {
