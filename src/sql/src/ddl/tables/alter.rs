@@ -199,8 +199,15 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
             maker.add_column(ctx, definition)?;
             if let Some((id, value)) = maker.bind_generated(ctx)?.pop() {
                 let embedding = quiver_pg_catalog::embedding_of(&ctx.txn.database(), maker.column_mut(id));
+                let reads_converted = embedding.is_none()
+                    && value.column_refs().into_iter().filter_map(|it| maker.column(&it.name)).any(|input| {
+                        maker.conversions.iter().any(|conversion| conversion.column == input.id)
+                    });
                 if embedding.is_none_or(|it| !it.is_async) && has_rows(ctx, &maker.table)? {
-                    maker.conversions.push(Conversion::of_new(&maker.table, id, value));
+                    maker.conversions.push(match reads_converted {
+                        true => Conversion::of_new_row(&maker.table, id),
+                        false => Conversion::of_new(&maker.table, id, value),
+                    });
                 }
                 return Ok(());
             }

@@ -9,7 +9,7 @@ use crate::ddl::index::key;
 use crate::ddl::index::{check_dimensions, check_used};
 use crate::ddl::names::type_names;
 use crate::ddl::sequence::retyped;
-use crate::dml::{DefaultValues, Defaults, row_schema};
+use crate::dml::{DefaultValues, Defaults, RowChecks, row_schema};
 use crate::index_compiler::as_written;
 use arrow::array::{Array, RecordBatch};
 use datafusion::common::{Column as ColumnName, DFSchema, ScalarValue, TableReference};
@@ -37,8 +37,18 @@ pub(in crate::ddl) struct Conversion {
     old: SqlType,
     /// The column's new value, as an expression over the old row.
     value: Expr,
-    /// Whether the column takes its values from its sequence instead.
-    from_sequence: bool,
+    source: Source,
+}
+
+/// The origin of a column's values in a rewrite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    /// The expression of the conversion.
+    OldRow,
+    /// The column's sequence.
+    Sequence,
+    /// The column's generation expression, once the other columns have their new values.
+    NewRow,
 }
 
 impl Conversion {
@@ -48,15 +58,21 @@ impl Conversion {
             column,
             old: table.columns[usize::from(column.0) - 1].ty.clone(),
             value,
-            from_sequence: false,
+            source: Source::OldRow,
         }
+    }
+
+    /// A conversion that computes a new generated column from columns which the same rewrite changes.
+    pub(in crate::ddl) fn of_new_row(table: &Table, column: ColumnId) -> Conversion {
+        let placeholder = column_of(table, &table.columns[usize::from(column.0) - 1].name);
+        Conversion { source: Source::NewRow, ..Conversion::of_new(table, column, placeholder) }
     }
 
     /// A conversion that fills a new column of the existing rows from its sequence.
     pub(in crate::ddl) fn of_sequence(table: &Table, column: ColumnId) -> Result<Conversion> {
         let ty = table.columns[usize::from(column.0) - 1].ty.arrow_type();
         let null = lit(ScalarValue::try_from(&ty).map_err(from_datafusion)?);
-        Ok(Conversion { from_sequence: true, ..Conversion::of_new(table, column, null) })
+        Ok(Conversion { source: Source::Sequence, ..Conversion::of_new(table, column, null) })
     }
 }
 
@@ -117,7 +133,7 @@ pub(in crate::ddl) fn change_type(
     }
     maker.table.columns[place].ty = new;
     retype_index_expressions(ctx, &mut maker.table, id)?;
-    maker.conversions.push(Conversion { column: id, old: column.ty, value, from_sequence: false });
+    maker.conversions.push(Conversion { column: id, old: column.ty, value, source: Source::OldRow });
     let checks = maker.table.constraints.iter().filter(
         |constraint| matches!(&constraint.kind, ConstraintKind::Check { columns, not_valid: false, .. } if columns.contains(&id)),
     );
@@ -395,7 +411,7 @@ pub(in crate::ddl) async fn rewrite(
     let shards = before.shards.clone();
     ctx.cluster.maintenance().check_files(&shards).await?;
     // Constraints must still be valid for the new types, even if the table is empty.
-    crate::dml::RowChecks::new(&Binder::new(ctx, &[]), table)?;
+    let checks = RowChecks::new(&Binder::new(ctx, &[]), table)?.with_only_checks(&[]);
     let binder = Binder::of_newest(ctx);
     let values = live_columns(table).into_iter().map(|column| {
         let conversion = conversions.iter().find(|conversion| conversion.column == column.id);
@@ -411,10 +427,13 @@ pub(in crate::ddl) async fn rewrite(
         .project(values)
         .and_then(LogicalPlanBuilder::build)
         .map_err(from_datafusion)?;
-    let is_numbered = |id: ColumnId| conversions.iter().any(|it| it.from_sequence && it.column == id);
+    let is_from =
+        |id: ColumnId, source: Source| conversions.iter().any(|it| it.column == id && it.source == source);
+    let kept: Vec<ColumnId> =
+        live_columns(table).into_iter().map(|it| it.id).filter(|id| !is_from(*id, Source::NewRow)).collect();
     let positions = live_columns(table).into_iter().enumerate();
     let numbered: Vec<usize> =
-        positions.filter(|(_, column)| is_numbered(column.id)).map(|(at, _)| at).collect();
+        positions.filter(|(_, column)| is_from(column.id, Source::Sequence)).map(|(at, _)| at).collect();
     let defaults = (!numbered.is_empty()).then(|| Defaults::new(&binder, table)).transpose()?;
     let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
     let mut stream = binder.start(&plan).await?;
@@ -427,6 +446,9 @@ pub(in crate::ddl) async fn rewrite(
                 columns[*position] = sequences.column(defaults, *position, batch.num_rows()).await?;
             }
             batch = RecordBatch::try_new(batch.schema(), columns)?;
+        }
+        if kept.len() < batch.num_columns() {
+            batch = checks.completed_in_part(batch, &kept)?;
         }
         refuse_nulls(table, &batch)?;
         let written = ctx.txn.insert(table, &batch, ConflictMode::Error).await;
