@@ -7,3 +7,17 @@ ALTER TABLE t ADD id serial, ADD code text NOT NULL GENERATED ALWAYS AS ('n' || 
 SELECT id, code FROM t ORDER BY 1;
 ALTER TABLE t ADD r float8 DEFAULT random(), ADD negated float8 GENERATED ALWAYS AS (-r) STORED;
 SELECT count(*) FROM t WHERE negated = -r;
+CREATE TABLE codes (id int, code text);
+INSERT INTO codes VALUES (1, '1');
+CREATE MATERIALIZED VIEW copied AS SELECT * FROM codes;
+CREATE UNIQUE INDEX ON copied (id);
+CREATE INDEX ON copied ((code::int));
+INSERT INTO codes VALUES (2, 'two');
+REFRESH MATERIALIZED VIEW copied;
+REFRESH MATERIALIZED VIEW CONCURRENTLY copied;
+SELECT * FROM copied ORDER BY 1;
+CREATE TABLE numbers (code text);
+CREATE INDEX ON numbers ((code::int));
+INSERT INTO numbers VALUES ('1');
+ALTER TABLE numbers ALTER code TYPE text USING 'n' || code;
+SELECT * FROM numbers;

@@ -4,6 +4,7 @@ use crate::ddl::constraint::{TableMaker, skipping};
 use crate::ddl::done;
 use crate::ddl::names::check_row_type;
 use crate::ddl::names::{creation_schema, is_taken, split};
+use crate::dml::RowChecks;
 use crate::nested_execute::executed_query;
 use crate::outcome::Outcome;
 use arrow::array::RecordBatch;
@@ -189,11 +190,16 @@ pub(in crate::ddl) async fn fill(
         .cloned()
         .ok_or_else(|| Error::internal("a table that was just created is gone"))?;
     let binder = Binder::new(ctx, &[]);
+    // A materialized view that is refreshed may have indexes.
+    let checks = (!table.indexes.is_empty()).then(|| RowChecks::new(&binder, &table)).transpose()?;
     let mut stream = binder.start_query(&bound.plan, (&[], &[]), ctx.explained.as_ref()).await?;
     let mut rows = 0;
     let is_import = ctx.txn.begin_import();
     while let Some(batch) = stream.next().await {
         let batch = as_stored(&binder, &table, &bound, &batch.map_err(from_datafusion)?)?;
+        if let Some(checks) = &checks {
+            checks.check_indexes(&batch)?;
+        }
         rows += ctx.txn.insert(&table, &batch, ConflictMode::Error).await?.inserted.len();
     }
     if is_import {

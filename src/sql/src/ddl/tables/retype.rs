@@ -451,6 +451,9 @@ pub(in crate::ddl) async fn rewrite(
             batch = checks.completed_in_part(batch, &kept)?;
         }
         refuse_nulls(table, &batch)?;
+        if !conversions.is_empty() {
+            checks.check_indexes(&batch)?;
+        }
         let written = ctx.txn.insert(table, &batch, ConflictMode::Error).await;
         written.map_err(|error| not_unique(ctx, table, error))?;
     }

@@ -3,7 +3,7 @@
 use crate::ddl::names::{creation_schema, is_taken, split, table_of_kind};
 use crate::ddl::tables::create::{as_stored, create_table, fill, put};
 use crate::ddl::{done, view};
-use crate::dml::{row_at, take_rows};
+use crate::dml::{RowChecks, row_at, take_rows};
 use crate::outcome::Outcome;
 use arrow::array::ArrayRef;
 use arrow::row::{RowConverter, SortField};
@@ -162,6 +162,7 @@ async fn apply_differences(ctx: &mut StatementContext<'_>, table: &Arc<Table>) -
     }
     old.sort_unstable();
     let (binder, query) = (Binder::new(ctx, &[]), query_of(ctx, table)?);
+    let checks = RowChecks::new(&binder, table)?;
     let mut rows = binder.start(&query.plan).await?;
     while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
         let batch = as_stored(&binder, table, &query, &batch)?;
@@ -169,7 +170,11 @@ async fn apply_differences(ctx: &mut StatementContext<'_>, table: &Arc<Table>) -
             .into_iter()
             .enumerate()
             .filter(|(_, digest)| !mark_match(&mut old, *digest));
-        added.push(take_rows(&batch, &new.map(|(at, _)| at).collect::<Vec<_>>())?)?;
+        let new = take_rows(&batch, &new.map(|(at, _)| at).collect::<Vec<_>>())?;
+        if new.num_rows() > 0 {
+            checks.check_indexes(&new)?;
+        }
+        added.push(new)?;
     }
     let mut gone: Vec<RowRef> =
         old.into_iter().filter(|(digest, _)| digest & UNMATCHED != 0).map(|(_, row)| row).collect();
