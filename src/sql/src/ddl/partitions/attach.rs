@@ -16,7 +16,7 @@ use quiver_base::TableLock;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{Column, ConstraintKind, PartitionOf, Referrer, Table};
 use quiver_parser::ddl::{ColumnConstraint, CreateTable, DetachMode, PartitionBound, TableAction};
-use quiver_pg_catalog::live_columns;
+use quiver_pg_catalog::{COMPRESSION, STORAGE, column_key, live_columns};
 use std::sync::Arc;
 
 /// Partition trees are walked recursively, so their depth has a limit.
@@ -60,6 +60,12 @@ pub(in crate::ddl) async fn partition_of(
     // The partition keeps the parent's value for older rows, though it has none, so that it stores its columns as its siblings do.
     let own = |(id, column): (u16, &Column)| Column { id: ColumnId(id), identity: None, ..column.clone() };
     maker.table.columns = (1..).zip(live_columns(&parent)).map(own).collect();
+    for (id, column) in (1..).zip(live_columns(&parent)) {
+        for setting in [STORAGE, COMPRESSION] {
+            let value = parent.option(&column_key(column.id, setting)).map(str::to_owned);
+            maker.table.options.extend(value.map(|value| (column_key(ColumnId(id), setting), value)));
+        }
+    }
     maker.inherit(ctx, &parent, false, |_| true)?;
     for (id, constraint) in maker.column_options(&written.columns)? {
         let column = maker.column_mut(id);
