@@ -499,7 +499,8 @@ impl Txn {
             for key in &incoming.keys {
                 for (row, id) in rows.iter().zip(&row_ids) {
                     if let Some(hash) = key.hash(*row as usize) {
-                        self.own_keys.add(key.def.id, hash, RowRef { shard: *shard, row: *id }, position);
+                        let new = RowRef { shard: *shard, row: *id };
+                        self.own_keys.add(key.def.id, &incoming.shards, hash, new, position);
                     }
                 }
             }

@@ -10,9 +10,16 @@ use hashbrown::HashMap;
 use quiver_base::{ColumnId, Error, FIELD_ID_KEY, IndexId, Result, ShardId};
 use quiver_storage::{KeyDef, TableLayout, encode_key, key_hash};
 
-/// Rows by index and key hash.
+/// Rows by index and key hash. An index either has no entry, or an entry with all buffered rows of its table.
 #[derive(Debug, Default)]
-pub(super) struct OwnKeys(HashMap<IndexId, HashMap<u64, Vec<OwnKey>>>);
+pub(super) struct OwnKeys(HashMap<StoredIndex, HashMap<u64, Vec<OwnKey>>>);
+
+/// An index, and the first shard of its table. A TRUNCATE or a rewrite replaces the shards, and a rollback brings them back.
+type StoredIndex = (IndexId, Option<ShardId>);
+
+fn stored_index(index: IndexId, shards: &[ShardId]) -> StoredIndex {
+    (index, shards.first().copied())
+}
 
 #[derive(Clone, Copy, Debug)]
 struct OwnKey {
@@ -30,7 +37,7 @@ impl OwnKeys {
         shards: &[ShardId],
         buffer: &Buffer,
     ) -> Result<()> {
-        let index = key.id;
+        let index = stored_index(key.id, shards);
         if self.0.contains_key(&index) {
             return Ok(());
         }
@@ -53,8 +60,7 @@ impl OwnKeys {
         Ok(())
     }
 
-    /// The buffered row that has the key, unless this transaction has deleted it. Rows in shards that the table no longer has are
-    /// ignored, because they predate a TRUNCATE or a rewrite.
+    /// The buffered row that has the key, unless this transaction has deleted it.
     pub(super) fn find(
         &self,
         layout: &TableLayout,
@@ -77,9 +83,9 @@ impl OwnKeys {
         buffer: &Buffer,
     ) -> Result<Option<RowRef>> {
         let Some((bytes, hash)) = &key.encoded[row] else { return Ok(None) };
-        let candidates = self.0.get(&key.def.id).and_then(|keys| keys.get(hash));
+        let candidates = self.0.get(&stored_index(key.def.id, shards)).and_then(|keys| keys.get(hash));
         for OwnKey { row, .. } in candidates.into_iter().flatten() {
-            if !shards.contains(&row.shard) || buffer.is_deleted(row.shard, row.row) {
+            if buffer.is_deleted(row.shard, row.row) {
                 continue;
             }
             let Some((batch, at)) = buffer.shard(row.shard).and_then(|part| part.find(row.row)) else {
@@ -96,8 +102,18 @@ impl OwnKeys {
         Ok(None)
     }
 
-    pub(super) fn add(&mut self, index: IndexId, hash: u64, row: RowRef, position: usize) {
-        self.0.entry(index).or_default().entry(hash).or_default().push(OwnKey { row, position });
+    /// Records the key of a new row. If the index is not [covered](Self::cover) yet, the row is found in the buffer later.
+    pub(super) fn add(
+        &mut self,
+        index: IndexId,
+        shards: &[ShardId],
+        hash: u64,
+        row: RowRef,
+        position: usize,
+    ) {
+        if let Some(keys) = self.0.get_mut(&stored_index(index, shards)) {
+            keys.entry(hash).or_default().push(OwnKey { row, position });
+        }
     }
 
     /// Forgets rows inserted at or after a position.

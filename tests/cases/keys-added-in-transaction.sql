@@ -1,0 +1,26 @@
+-- A unique key also covers the rows that its transaction wrote before the key existed.
+CREATE TABLE items (id int, note text);
+BEGIN;
+INSERT INTO items VALUES (1, 'a'), (2, 'b');
+ALTER TABLE items ADD PRIMARY KEY (id);
+UPDATE items SET note = 'c' WHERE id = 1;
+CREATE TABLE children (item int REFERENCES items);
+INSERT INTO children VALUES (1), (2);
+INSERT INTO items VALUES (1, 'd'), (2, 'e') ON CONFLICT (id) DO UPDATE SET note = excluded.note;
+SELECT * FROM items ORDER BY id, note;
+ROLLBACK;
+BEGIN;
+INSERT INTO items VALUES (1, 'a'), (2, 'b');
+CREATE UNIQUE INDEX ON items (id);
+UPDATE items SET note = 'c' WHERE id = 1;
+INSERT INTO items VALUES (2, 'd');
+ROLLBACK;
+BEGIN;
+INSERT INTO items VALUES (1, 'a');
+CREATE UNIQUE INDEX ON items (id);
+SAVEPOINT filled;
+TRUNCATE items;
+INSERT INTO items VALUES (1, 'b');
+ROLLBACK TO filled;
+INSERT INTO items VALUES (1, 'c');
+ROLLBACK;
