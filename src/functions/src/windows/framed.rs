@@ -462,7 +462,7 @@ fn by_keys<T: Clone + Ord>(
     let first_after =
         |key: T| known.start + sorted.partition_point(|other| order(other, &key) != Ordering::Greater);
     let end_at = usize::from(is_offset(frame.start));
-    let mut out = Vec::with_capacity(rows);
+    let mut out: Vec<Range<usize>> = Vec::with_capacity(rows);
     for key in &keys {
         let Some(key) = key else {
             // A row with a NULL key is in range only of other such rows.
@@ -481,6 +481,9 @@ fn by_keys<T: Clone + Ord>(
             Edge::Current => first_after(key.clone()),
             edge => first_after(moved(key.clone(), end_at, up(edge), frame.descending)?),
         };
+        // A month before March 29 at noon is later than a month before March 30 at dawn. As in PostgreSQL, an edge never moves back,
+        // which also lets the executor forget the rows before a frame.
+        let (start, end) = out.last().map_or((start, end), |last| (start.max(last.start), end.max(last.end)));
         out.push(start..end.max(start));
     }
     Ok(out)
