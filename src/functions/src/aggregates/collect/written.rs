@@ -136,7 +136,8 @@ fn members<'a>(
 
 /// Writes members in jsonb order: by key length, then by bytes. The last of several equal keys wins.
 fn write_jsonb(mut members: Vec<Member<'_>>, strict: bool, out: &mut Vec<u8>) -> Result<()> {
-    members.retain(|(_, value)| !strict || value.is_some());
+    // PostgreSQL also omits a JSON null here, although it keeps one in `json` objects and in arrays.
+    members.retain(|(_, value)| !strict || value.is_some_and(|value| value != b"null"));
     members.reverse();
     members.sort_by(|(a, _), (b, _)| a.len().cmp(&b.len()).then_with(|| a.cmp(b)));
     members.dedup_by(|(later, _), (first, _)| later == first);
