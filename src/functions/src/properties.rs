@@ -200,6 +200,7 @@ impl Properties {
         Some(match recipe {
             Recipe::IntMath(Symbol("/" | "%"), _) => Properties { fails: Fails::OnZeroDivisor, ..DEFAULT },
             Recipe::IntMath(..) | Recipe::DateMath(..) => OUT_OF_RANGE,
+            Recipe::CompareArray(Symbol("~" | "~*" | "!~" | "!~*"), _) => ON_INVALID_OPTION,
             Recipe::TypedAs(_)
             | Recipe::Key(_)
             | Recipe::Neighbour(..)
