@@ -69,9 +69,9 @@ impl Distance {
             }
             _ => return Err(Error::internal(format!("{} of different types", self.name))),
         };
+        let distance = if self.negated { -distance } else { distance };
         // Return a canonical NaN, because sorting distinguishes a negative NaN from a positive one.
-        let distance = if distance.is_nan() { f64::NAN } else { distance };
-        Ok(Some(if self.negated { -distance } else { distance }))
+        Ok(Some(if distance.is_nan() { f64::NAN } else { distance }))
     }
 }
 
