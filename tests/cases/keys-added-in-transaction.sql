@@ -24,3 +24,15 @@ INSERT INTO items VALUES (1, 'b');
 ROLLBACK TO filled;
 INSERT INTO items VALUES (1, 'c');
 ROLLBACK;
+-- The key's column may be newer than the rows, too.
+BEGIN;
+INSERT INTO items VALUES (1, 'a'), (2, 'b');
+ALTER TABLE items ADD code text UNIQUE;
+UPDATE items SET code = 'x' WHERE id = 1;
+INSERT INTO items VALUES (3, 'c', 'y');
+ALTER TABLE items ADD tenant int DEFAULT 7;
+CREATE UNIQUE INDEX ON items (tenant, upper(note));
+INSERT INTO items (id, note) VALUES (4, 'B'), (5, 'd') ON CONFLICT DO NOTHING;
+SELECT * FROM items ORDER BY id;
+INSERT INTO items (id, note) VALUES (6, 'C');
+ROLLBACK;

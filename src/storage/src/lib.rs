@@ -32,8 +32,8 @@ mod version;
 mod visibility;
 
 pub use caches::column_cache::values_decoded_without_room;
-pub use columns::batch_of;
 pub use columns::take::{take_batch, take_values};
+pub use columns::{batch_of, conform};
 pub use counters::{CacheStats, damaged_copies, request_counts};
 pub use env::{StorageEnv, StorageOptions};
 pub use expiry::{Expiry, ExpiryRule};

@@ -8,7 +8,8 @@ use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use hashbrown::HashMap;
 use quiver_base::{ColumnId, Error, FIELD_ID_KEY, IndexId, Result, ShardId};
-use quiver_storage::{KeyDef, TableLayout, encode_key, key_hash};
+use quiver_storage::{KeyDef, TableLayout, conform, encode_key, key_hash};
+use std::ops::Range;
 
 /// Rows by index and key hash. An index either has no entry, or an entry with all buffered rows of its table.
 #[derive(Debug, Default)]
@@ -46,7 +47,7 @@ impl OwnKeys {
             let Some(part) = buffer.shard(*shard) else { continue };
             let positions = buffer.insert_positions(*shard);
             for batch in &part.inserts {
-                let values = columns_by_id(layout, &batch.batch, &key.columns)?;
+                let values = columns_by_id(layout, &batch.batch, &key.columns, &(0..batch.row_ids.len()))?;
                 for (at, row) in batch.row_ids.iter().enumerate() {
                     let Some(key) = encode_key(&values, at)? else { continue };
                     let after = positions.partition_point(|(first, _)| first <= row);
@@ -91,8 +92,8 @@ impl OwnKeys {
             let Some((batch, at)) = buffer.shard(row.shard).and_then(|part| part.find(row.row)) else {
                 continue;
             };
-            let values = columns_by_id(layout, &batch.batch, &key.def.columns)?;
-            if encode_key(&values, at)?.as_ref() == Some(bytes) {
+            let values = columns_by_id(layout, &batch.batch, &key.def.columns, &(at..at + 1))?;
+            if encode_key(&values, 0)?.as_ref() == Some(bytes) {
                 if skipped == 0 {
                     return Ok(Some(*row));
                 }
@@ -149,8 +150,13 @@ impl OwnKeys {
     }
 }
 
-/// Columns of a buffered batch, by id. Fails for a column that was added after the batch was written.
-fn columns_by_id(layout: &TableLayout, batch: &RecordBatch, ids: &[ColumnId]) -> Result<Vec<ArrayRef>> {
+/// Columns of some rows of a buffered batch, by id. The table may have been altered since the batch was written.
+fn columns_by_id(
+    layout: &TableLayout,
+    batch: &RecordBatch,
+    ids: &[ColumnId],
+    rows: &Range<usize>,
+) -> Result<Vec<ArrayRef>> {
     let schema = batch.schema_ref();
     let position = |id: &ColumnId| {
         let wanted = id.to_string();
@@ -158,12 +164,11 @@ fn columns_by_id(layout: &TableLayout, batch: &RecordBatch, ids: &[ColumnId]) ->
     };
     let column = |id: &ColumnId| {
         if let Some(computed) = layout.computed(*id) {
-            let inputs = columns_by_id(layout, batch, computed.of.columns())?;
-            return computed.evaluate(layout, inputs, batch.num_rows());
+            let inputs = columns_by_id(layout, batch, computed.of.columns(), rows)?;
+            return computed.evaluate(layout, inputs, rows.len());
         }
-        position(id).map(|at| batch.column(at).clone()).ok_or_else(|| {
-            Error::unsupported("a key on a column that was added in the same transaction as its rows")
-        })
+        let def = layout.column(*id).ok_or_else(|| Error::internal(format!("no column {id}")))?;
+        conform(def, position(id).map(|at| batch.column(at).slice(rows.start, rows.len())), rows.len())
     };
     ids.iter().map(column).collect()
 }

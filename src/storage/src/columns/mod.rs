@@ -52,7 +52,7 @@ pub(crate) fn definition(layout: &TableLayout, id: ColumnId) -> Result<&ColumnDe
 }
 
 /// Converts a stored column to the layout's type. `stored` is `None` for a column that was added after the rows were written.
-pub(crate) fn conform(def: &ColumnDef, stored: Option<ArrayRef>, rows: usize) -> Result<ArrayRef> {
+pub fn conform(def: &ColumnDef, stored: Option<ArrayRef>, rows: usize) -> Result<ArrayRef> {
     let wanted = def.field.data_type();
     match (stored, &def.missing) {
         (Some(array), _) if array.data_type() == wanted => Ok(array),
