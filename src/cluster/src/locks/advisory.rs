@@ -86,8 +86,10 @@ impl AdvisoryLocks {
         mode: AdvisoryMode,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        self.set.acquire([Resource::Advisory(key)], lock_mode(mode.shared), timeout).await?;
-        self.count(key, mode);
+        let mut pending = PendingLock { locks: self, key: Some(key) };
+        pending.locks.set.acquire([Resource::Advisory(key)], lock_mode(mode.shared), timeout).await?;
+        pending.locks.count(key, mode);
+        pending.key = None;
         Ok(())
     }
 
@@ -119,7 +121,7 @@ impl AdvisoryLocks {
         if counts.exclusive + counts.shared == 0 {
             self.by_session.remove(&key);
         }
-        self.settle(key);
+        self.settle([key]);
         true
     }
 
@@ -131,7 +133,7 @@ impl AdvisoryLocks {
     /// Releases all session-level locks.
     pub fn unlock_all(&mut self) {
         let keys: Vec<AdvisoryKey> = self.by_session.drain().map(|(key, _)| key).collect();
-        keys.into_iter().for_each(|key| self.settle(key));
+        self.settle(keys);
     }
 
     /// The number of transaction-level locks, for [`AdvisoryLocks::back_to`].
@@ -142,22 +144,38 @@ impl AdvisoryLocks {
     /// Releases the transaction-level locks from `position` on. Position 0 releases all of them.
     pub fn back_to(&mut self, position: usize) {
         let later = self.by_transaction.split_off(position.min(self.by_transaction.len()));
-        later.into_iter().for_each(|(key, _)| self.settle(key));
+        self.settle(later.into_iter().map(|(key, _)| key));
     }
 
-    /// Releases or downgrades the lock on a key, so that it is no stronger than the counts require.
-    fn settle(&mut self, key: AdvisoryKey) {
-        let mut counts = self.by_session.get(&key).copied().unwrap_or_default();
-        for (_, shared) in self.by_transaction.iter().filter(|(held, _)| *held == key) {
-            *counts.of(*shared) += 1;
+    /// Releases or downgrades the locks on some keys, so that they are no stronger than the counts require.
+    fn settle(&mut self, keys: impl IntoIterator<Item = AdvisoryKey>) {
+        let of_session = |key: AdvisoryKey| (key, self.by_session.get(&key).copied().unwrap_or_default());
+        let mut required: HashMap<AdvisoryKey, Counts> = keys.into_iter().map(of_session).collect();
+        if required.is_empty() {
+            return;
         }
-        match counts {
-            Counts { exclusive: 0, shared: 0 } => {
-                self.set.release_since(0, |it, _| it == Resource::Advisory(key))
+        for (key, shared) in &self.by_transaction {
+            if let Some(counts) = required.get_mut(key) {
+                *counts.of(*shared) += 1;
             }
-            Counts { exclusive: 0, .. } => self.set.downgrade(Resource::Advisory(key), lock_mode(true)),
-            _ => {}
         }
+        let is_unused = |key: &AdvisoryKey| required.get(key).is_some_and(|it| it.exclusive + it.shared == 0);
+        self.set.release_since(0, |it, _| matches!(it, Resource::Advisory(key) if is_unused(&key)));
+        for (key, _) in required.iter().filter(|(_, it)| it.exclusive == 0 && it.shared > 0) {
+            self.set.downgrade(Resource::Advisory(*key), lock_mode(true));
+        }
+    }
+}
+
+/// Settles a key if the wait for it is abandoned. The lock may have been granted at that moment, and no count would release it.
+struct PendingLock<'a> {
+    locks: &'a mut AdvisoryLocks,
+    key: Option<AdvisoryKey>,
+}
+
+impl Drop for PendingLock<'_> {
+    fn drop(&mut self) {
+        self.locks.settle(self.key);
     }
 }
 
@@ -250,6 +268,18 @@ mod tests {
         assert!(one.try_lock(PAIR, SESSION));
         one.unlock_all();
         assert_eq!(locks.counts(), (0, 0));
+    }
+
+    #[tokio::test]
+    async fn a_lock_that_is_granted_to_an_abandoned_wait_is_released() {
+        let locks = Arc::new(Locks::default());
+        let (mut one, mut two) = (session(&locks, 1), session(&locks, 2));
+        assert!(one.try_lock(KEY, SESSION));
+        let mut wait = Box::pin(two.lock(KEY, SESSION, None));
+        assert!(futures::FutureExt::now_or_never(wait.as_mut()).is_none());
+        assert!(one.unlock(KEY, false));
+        drop(wait);
+        assert!(one.try_lock(KEY, SESSION));
     }
 
     #[test]
