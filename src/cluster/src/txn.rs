@@ -55,6 +55,7 @@ use savepoints::{Mark, Undoable};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The options with which a transaction begins.
@@ -347,6 +348,13 @@ impl Txn {
     /// The last read snapshot that the transaction has used.
     pub fn last_cut(&self) -> Cut {
         self.options.reads.seen
+    }
+
+    /// Changes the modes of a transaction that has not read or written yet. It keeps its locks, and takes its snapshot later.
+    pub fn set_modes(&mut self, isolation: Isolation, read_only: bool) {
+        (self.options.isolation, self.options.read_only) = (isolation, read_only);
+        self.locks.is_read_only.store(read_only, Ordering::Relaxed);
+        (self.has_snapshot, self.snapshot_catalog, self.footprint) = (false, None, None);
     }
 
     /// Sets how long the transaction waits for a lock.

@@ -19,6 +19,7 @@ use quiver_base::{
     Timestamp,
 };
 use quiver_catalog::{Catalog, Table};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -67,7 +68,7 @@ pub(crate) struct TxnLocks {
     pub(super) database: DatabaseId,
     /// The transaction's id, from its first use until the transaction ends.
     pub(super) id: Mutex<Option<RunningId>>,
-    is_read_only: bool,
+    pub(super) is_read_only: AtomicBool,
     timeout: Mutex<Option<Duration>>,
     /// The term in which locks were taken. A commit in another one is refused.
     term: OnceLock<Term>,
@@ -94,7 +95,7 @@ impl TxnLocks {
             group: group.clone(),
             database,
             id: Mutex::default(),
-            is_read_only: options.read_only,
+            is_read_only: AtomicBool::new(options.read_only),
             timeout: Mutex::new(options.lock_timeout),
             term: OnceLock::new(),
             origins: Mutex::default(),
@@ -237,7 +238,7 @@ impl RowLocker<'_> {
         if table.is_temporary() {
             return Ok(vec![Locked::Same; rows.len()]);
         }
-        if self.locks.is_read_only {
+        if self.locks.is_read_only.load(Ordering::Relaxed) {
             return Err(read_only());
         }
         let request =

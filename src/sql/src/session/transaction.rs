@@ -137,14 +137,24 @@ impl Session {
     pub(super) fn open(&mut self, block: Block, modes: TransactionModes) -> Result<()> {
         self.info.begin_transaction();
         self.settings.begin();
-        let txn = self.new_txn(modes)?;
-        self.transaction = Transaction { txn: Some(txn), block, ..Transaction::default() };
+        let (isolation, read_only) = self.record_modes(modes)?;
+        let lock_timeout = self.settings.timeout("lock_timeout");
+        let (session, reads) = (self.info.owner(), self.reads());
+        let options = TxnOptions { isolation, read_only, lock_timeout, session, reads };
+        let txn = self.shared.cluster.begin(self.info.database_id, options);
+        let mut txn =
+            txn.with_undoable(self.info.mailbox.clone()).with_temporary_space(self.temporary.clone());
+        self.info.set_transaction(&txn);
+        if self.quotas.limits_memory() {
+            txn.reserve_from(&self.quotas.resources.memory);
+        }
+        self.transaction = Transaction { txn: Some(Box::new(txn)), block, ..Transaction::default() };
         self.limit_transaction();
         Ok(())
     }
 
-    /// Begins a transaction of the cluster with these modes, and records them in the settings.
-    fn new_txn(&self, modes: TransactionModes) -> Result<Box<Txn>> {
+    /// Records the modes of the transaction in the settings. Returns its isolation level, and whether it is read-only.
+    fn record_modes(&self, modes: TransactionModes) -> Result<(Isolation, bool)> {
         let (isolation, isolation_name) = match modes.isolation {
             Some(isolation) => isolation,
             None => self.settings.with("default_transaction_isolation", isolation_named)?,
@@ -167,17 +177,7 @@ impl Session {
                 SetScope::Local,
             )?;
         }
-        let lock_timeout = self.settings.timeout("lock_timeout");
-        let (session, reads) = (self.info.owner(), self.reads());
-        let options = TxnOptions { isolation, read_only, lock_timeout, session, reads };
-        let txn = self.shared.cluster.begin(self.info.database_id, options);
-        let mut txn =
-            txn.with_undoable(self.info.mailbox.clone()).with_temporary_space(self.temporary.clone());
-        self.info.set_transaction(&txn);
-        if self.quotas.limits_memory() {
-            txn.reserve_from(&self.quotas.resources.memory);
-        }
-        Ok(Box::new(txn))
+        Ok((isolation, read_only))
     }
 
     /// Starts or stops the timer for transaction_timeout. A running timer is not restarted, as in PostgreSQL.
@@ -251,9 +251,8 @@ impl Session {
             read_only: modes.read_only.or(Some(was_read_only)),
             deferrable: modes.deferrable,
         };
-        // Nothing has been read or written, so another transaction of the cluster can take the place of this one. The session's part
-        // continues: the start time, the constraint modes, and the settings that a rollback restores.
-        self.transaction.txn = Some(self.new_txn(modes)?);
+        let (isolation, read_only) = self.record_modes(modes)?;
+        self.ensure_transaction()?.set_modes(isolation, read_only);
         Ok(())
     }
 
