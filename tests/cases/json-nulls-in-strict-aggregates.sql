@@ -6,3 +6,4 @@ SELECT json_object_agg_strict(k, v ORDER BY id), jsonb_agg_strict(v ORDER BY id)
 SELECT k, jsonb_object_agg_strict(k, v) FROM t GROUP BY k ORDER BY k;
 SELECT jsonb_object_agg_unique_strict(k, v), JSON_OBJECTAGG(k : v ABSENT ON NULL RETURNING jsonb) FROM t WHERE id > 1;
 SELECT jsonb_object_agg_unique_strict(k, v) FROM t;
+SELECT JSON_OBJECT('a': 'null'::jsonb, 'b': 'null' ABSENT ON NULL RETURNING jsonb), JSON_OBJECT('a': 'null'::jsonb ABSENT ON NULL RETURNING json);

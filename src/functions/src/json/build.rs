@@ -168,7 +168,10 @@ fn build_object<const SKIPS_NULLS: bool, const HAS_UNIQUE_KEYS: bool>(
                 let message = format!("duplicate JSON object key value{named}");
                 return Err(Error::new(SqlState::DUPLICATE_JSON_OBJECT_KEY_VALUE, message));
             }
-            if !SKIPS_NULLS || pair[1][row].is_some() {
+            // PostgreSQL also omits a JSON null from `jsonb`, but not from `json`.
+            let is_null =
+                pair[1][row].as_deref().is_none_or(|value| value == "null" && *ty == SqlType::Jsonb);
+            if !SKIPS_NULLS || !is_null {
                 pairs.push(format!("{} : {}", as_key(key), or_null(&pair[1][row])));
             }
         }
