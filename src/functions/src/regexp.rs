@@ -67,13 +67,6 @@ pub(crate) fn compiled(pattern: &str, flags: &str) -> Result<Arc<Regex>> {
     Ok(regex)
 }
 
-/// Whether matching ignores case. Options at the start of the pattern, as in `(?i)`, override the flags.
-fn ignores_case(pattern: &str, flags: &str) -> bool {
-    let options = pattern.strip_prefix("***:").unwrap_or(pattern).strip_prefix("(?").unwrap_or_default();
-    let letters = flags.chars().chain(options.chars().take_while(char::is_ascii_alphabetic));
-    letters.fold(false, |ignores, letter| letter == 'i' || (ignores && letter != 'c'))
-}
-
 fn engine(form: &Hir) -> Result<meta::Regex> {
     const SIZE_MAX: usize = 32 << 20;
     let config = meta::Config::new().nfa_size_limit(Some(SIZE_MAX));
@@ -82,11 +75,11 @@ fn engine(form: &Hir) -> Result<meta::Regex> {
 
 impl Regex {
     fn new(pattern: &str, flags: &str) -> Result<Regex> {
-        let (tree, groups) = parser::parse(pattern, Options::from_flags(flags)?)?;
+        let parser::Pattern { tree, groups, ignores_case } =
+            parser::parse(pattern, Options::from_flags(flags)?)?;
         let scope = translate::scope(&tree);
         let quick = engine(&form(&tree, groups, scope != Scope::None))?;
         let divides = scope != Scope::None && translate::agrees(&tree);
-        let ignores_case = ignores_case(pattern, flags);
         Ok(Regex {
             tree,
             groups,

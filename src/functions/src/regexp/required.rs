@@ -34,7 +34,7 @@ fn matched(node: &Node, found: &mut Vec<Alternatives>) -> Option<Alternatives> {
         Node::Class(class) => {
             let members = class.ranges().iter().flat_map(|range| range.start()..=range.end());
             let mut letters: Vec<char> = members.take(2 * LETTERS_MAX + 1).collect();
-            let is_small = letters.len() <= 2 * LETTERS_MAX;
+            let is_small = (1..=2 * LETTERS_MAX).contains(&letters.len());
             letters.iter_mut().for_each(|letter| *letter = lowercase(*letter));
             letters.sort_unstable();
             letters.dedup();

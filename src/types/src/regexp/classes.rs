@@ -12,6 +12,9 @@ const NAMES: [&str; 13] = [
     "upper", "xdigit",
 ];
 
+const BEFORE_SURROGATES: char = '\u{D7FF}';
+const AFTER_SURROGATES: char = '\u{E000}';
+
 /// How the C library's classes are written in terms of Unicode's. Digits of other scripts are letters to it.
 fn written(name: &str) -> &'static str {
     match name {
@@ -83,6 +86,16 @@ pub(super) fn single(c: char) -> ClassUnicode {
     ClassUnicode::new([ClassUnicodeRange::new(c, c)])
 }
 
+/// Adds the characters with the codes from `low` to `high`. No text has surrogates or codes beyond Unicode, so they are left out.
+fn push_codes(class: &mut ClassUnicode, low: u32, high: u32) {
+    let high = high.min(char::MAX.into());
+    let first = char::from_u32(low).unwrap_or(AFTER_SURROGATES);
+    let last = char::from_u32(high).unwrap_or(BEFORE_SURROGATES);
+    if low <= high && first <= last {
+        class.push(ClassUnicodeRange::new(first, last));
+    }
+}
+
 /// Adds the lower-case and upper-case form of each letter to a class.
 pub(super) fn in_either_case(class: &mut ClassUnicode) {
     const MAX: u32 = 10_000;
@@ -106,9 +119,11 @@ pub(super) fn in_either_case(class: &mut ClassUnicode) {
     class.union(&ClassUnicode::new(others));
 }
 
-/// An item of a bracket expression.
-enum Item {
-    One(char),
+/// An item of a bracket expression, or the meaning of an escape.
+pub(super) enum Item {
+    /// A code, which need not be that of a character.
+    One(u32),
+    /// A class.
     Many(ClassUnicode),
 }
 
@@ -117,7 +132,7 @@ enum Item {
 pub(super) fn bracket(
     text: &[char],
     has_escapes: bool,
-    escape: impl Fn(&[char]) -> Result<(EscapedItem, usize)>,
+    escape: impl Fn(&[char]) -> Result<(Item, usize)>,
 ) -> Result<(ClassUnicode, bool, usize)> {
     let mut at = 0;
     let negated = text.first() == Some(&'^');
@@ -127,6 +142,10 @@ pub(super) fn bracket(
     loop {
         let c = *text.get(at).ok_or_else(|| invalid(BRACKETS))?;
         if c == ']' && at > first {
+            // Unless these two share a range, `negate` takes them for the bounds of a gap and keeps both.
+            if contains(&class, BEFORE_SURROGATES) && contains(&class, AFTER_SURROGATES) {
+                class.push(ClassUnicodeRange::new(BEFORE_SURROGATES, AFTER_SURROGATES));
+            }
             return Ok((class, negated, at + 1));
         }
         // A hyphen is literal only at either end.
@@ -143,27 +162,19 @@ pub(super) fn bracket(
                 let (high, length) = self::item(&text[at + 1..], has_escapes, &escape)?;
                 at += 1 + length;
                 match high {
-                    Item::One(high) if low <= high => class.push(ClassUnicodeRange::new(low, high)),
+                    Item::One(high) if low <= high => push_codes(&mut class, low, high),
                     _ => return Err(invalid(RANGE)),
                 }
             }
-            Item::One(c) => class.push(ClassUnicodeRange::new(c, c)),
+            Item::One(code) => push_codes(&mut class, code, code),
         }
     }
-}
-
-/// What a backslash in brackets stands for.
-pub(super) enum EscapedItem {
-    /// A character.
-    One(char),
-    /// A class.
-    Many(ClassUnicode),
 }
 
 fn item(
     text: &[char],
     has_escapes: bool,
-    escape: &impl Fn(&[char]) -> Result<(EscapedItem, usize)>,
+    escape: &impl Fn(&[char]) -> Result<(Item, usize)>,
 ) -> Result<(Item, usize)> {
     match text {
         ['[', kind @ ('.' | '=' | ':'), rest @ ..] => {
@@ -171,10 +182,8 @@ fn item(
                 rest.windows(2).position(|pair| pair == [*kind, ']']).ok_or_else(|| invalid(BRACKETS))?;
             let name: String = rest[..end].iter().collect();
             let item = match kind {
-                ':' => {
-                    Item::Many(named(&name).filter(|_| name != "word").ok_or_else(|| invalid(CLASS))?.clone())
-                }
-                _ => Item::One(collating(&name).ok_or_else(|| invalid(COLLATING))?),
+                ':' => Item::Many(named(&name).ok_or_else(|| invalid(CLASS))?.clone()),
+                _ => Item::One(collating(&name).ok_or_else(|| invalid(COLLATING))?.into()),
             };
             Ok((item, end + 4))
         }
@@ -182,14 +191,10 @@ fn item(
             if rest.is_empty() {
                 return Err(invalid(ESCAPE));
             }
-            let (found, length) = escape(rest)?;
-            let item = match found {
-                EscapedItem::One(c) => Item::One(c),
-                EscapedItem::Many(class) => Item::Many(class),
-            };
+            let (item, length) = escape(rest)?;
             Ok((item, length + 1))
         }
-        [c, ..] => Ok((Item::One(*c), 1)),
+        [c, ..] => Ok((Item::One(u32::from(*c)), 1)),
         [] => Err(invalid(BRACKETS)),
     }
 }

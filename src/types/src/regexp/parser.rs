@@ -1,6 +1,6 @@
 //! Reads the text of a regular expression: PostgreSQL's advanced form, POSIX extended and basic ones, and literal texts.
 
-use super::classes::{EscapedItem, bracket, in_either_case, shorthand, single};
+use super::classes::{Item, bracket, in_either_case, shorthand, single};
 use super::syntax::*;
 use quiver_base::Result;
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
@@ -9,9 +9,22 @@ use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 const BOUND_MAX: u32 = 255;
 /// The maximum nesting depth of parentheses.
 const DEPTH_MAX: usize = 250;
+/// The largest code that an escape may give.
+const CODE_MAX: u32 = 0x7fff_fffe;
 
-/// Parses a pattern. Returns its syntax tree and the number of capturing groups.
-pub fn parse(text: &str, options: Options) -> Result<(Node, usize)> {
+/// A parsed pattern.
+#[derive(Debug)]
+pub struct Pattern {
+    /// The syntax tree.
+    pub tree: Node,
+    /// The number of capturing groups.
+    pub groups: usize,
+    /// Whether matching ignores case. Options at the start of the pattern, as in `(?i)`, override the flags.
+    pub ignores_case: bool,
+}
+
+/// Parses a pattern.
+pub fn parse(text: &str, options: Options) -> Result<Pattern> {
     let mut parser = Parser {
         text: text.chars().collect(),
         at: 0,
@@ -22,15 +35,16 @@ pub fn parse(text: &str, options: Options) -> Result<(Node, usize)> {
         depth: 0,
     };
     parser.prefix()?;
+    let ignores_case = parser.options.ignores_case;
     if parser.options.flavor == Flavor::Literal {
         let characters = parser.text[parser.at..].to_vec();
         let nodes = characters.into_iter().map(|c| parser.character(c));
-        return Ok((Node::Sequence(nodes.collect()), 0));
+        return Ok(Pattern { tree: Node::Sequence(nodes.collect()), groups: 0, ignores_case });
     }
-    let node = parser.choice()?;
+    let tree = parser.choice()?;
     match parser.at < parser.text.len() {
         true => Err(invalid(PARENTHESES)),
-        false => Ok((node, parser.groups)),
+        false => Ok(Pattern { tree, groups: parser.groups, ignores_case }),
     }
 }
 
@@ -324,8 +338,11 @@ impl Parser {
         let (found, length) = escaped_item(self.rest())?;
         self.at += length;
         Ok(match found {
-            EscapedItem::One(c) => self.character(c),
-            EscapedItem::Many(class) => Node::Class(class),
+            Item::One(code) => match char::from_u32(code) {
+                Some(c) => self.character(c),
+                None => Node::Class(ClassUnicode::empty()),
+            },
+            Item::Many(class) => Node::Class(class),
         })
     }
 
@@ -340,7 +357,10 @@ impl Parser {
         let is_bound = match self.rest() {
             ['\\', '{', ..] => self.is_basic(),
             // A brace that no digit follows is literal.
-            ['{', digit, ..] => !self.is_basic() && digit.is_ascii_digit(),
+            ['{', rest @ ..] if !self.is_basic() => {
+                let next = rest.iter().find(|c| !(self.options.expanded && c.is_whitespace()));
+                next.is_some_and(char::is_ascii_digit)
+            }
             _ => false,
         };
         let (min, max, is_exact) = match sign {
@@ -392,10 +412,10 @@ impl Parser {
 }
 
 /// Parses the text after a backslash as a character or a class. Returns the item and its length in the pattern.
-fn escaped_item(text: &[char]) -> Result<(EscapedItem, usize)> {
+fn escaped_item(text: &[char]) -> Result<(Item, usize)> {
     let letter = *text.first().ok_or_else(|| invalid(ESCAPE))?;
     if let Some(class) = shorthand(letter) {
-        return Ok((EscapedItem::Many(class), 1));
+        return Ok((Item::Many(class), 1));
     }
     let digits = |from: usize, radix: u32, most: usize| {
         let found = text[from..].iter().map_while(|c| c.to_digit(radix)).take(most);
@@ -421,7 +441,7 @@ fn escaped_item(text: &[char]) -> Result<(EscapedItem, usize)> {
                 _ => (1, 255),
             };
             let (code, count) = digits(1, 16, most);
-            if count < least {
+            if count < least || code > CODE_MAX {
                 return Err(invalid(ESCAPE));
             }
             (code, 1 + count)
@@ -431,9 +451,8 @@ fn escaped_item(text: &[char]) -> Result<(EscapedItem, usize)> {
             (code, count) if letter == '0' || count > 1 => (code, count),
             _ => return Err(invalid(ESCAPE)),
         },
-        c if c.is_alphanumeric() => return Err(invalid(ESCAPE)),
+        c if c.is_ascii_alphanumeric() => return Err(invalid(ESCAPE)),
         c => (u32::from(c), 1),
     };
-    let c = char::from_u32(code).ok_or_else(|| invalid(ESCAPE))?;
-    Ok((EscapedItem::One(c), length))
+    Ok((Item::One(code), length))
 }
