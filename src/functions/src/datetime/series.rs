@@ -195,13 +195,17 @@ pub(crate) fn later(at_us: i64, step: IntervalMonthDayNano, zone: Zone) -> Optio
         return Some(at_us);
     }
     let mut at = at_us;
-    if step.months != 0 || step.days != 0 {
+    // These are two steps, because the months alone may lead to a time that a clock change skips.
+    for (months, days) in [(step.months, 0), (0, step.days)] {
+        if months == 0 && days == 0 {
+            continue;
+        }
         let local = at.checked_add(i64::from(offset_at_s(zone, at)) * 1_000_000)?;
         let (year, month, day) = civil_from_days(local.div_euclid(DAY_US));
-        let months = year * 12 + i64::from(month) - 1 + i64::from(step.months);
+        let months = year * 12 + i64::from(month) - 1 + i64::from(months);
         let (year, month) = (months.div_euclid(12), u32::try_from(months.rem_euclid(12)).ok()? + 1);
         let day = day.min(days_in_month(year, month));
-        let days = days_from_civil(year, month, day).checked_add(i64::from(step.days))?;
+        let days = days_from_civil(year, month, day).checked_add(i64::from(days))?;
         let local = days.checked_mul(DAY_US)?.checked_add(local.rem_euclid(DAY_US))?;
         at = instant_of_local_us(zone, local);
     }
