@@ -325,7 +325,7 @@ impl Fields {
         Ok(rest)
     }
 
-    /// `HH:MM[:SS[.fraction]]`.
+    /// `HH:MM[:SS[.fraction]]` or `MM:SS.fraction`.
     fn clock<'a>(&mut self, rest: &'a str, text: &str, type_name: &str) -> Result<&'a str> {
         let error = || invalid(type_name, text);
         if self.time_us.is_some() {
@@ -333,16 +333,15 @@ impl Fields {
         }
         let end = rest.find(|c: char| !c.is_ascii_digit() && !matches!(c, ':' | '.')).unwrap_or(rest.len());
         let mut parts = rest[..end].split(':');
-        let number = |part: Option<&str>| part.and_then(|part| part.parse::<i64>().ok());
-        let hours = number(parts.next()).ok_or_else(error)?;
-        let minutes = number(parts.next()).ok_or_else(error)?;
-        let (seconds, micros) = match parts.next() {
-            Some(part) => {
-                let (whole, fraction) = part.split_once('.').unwrap_or((part, ""));
-                (number(Some(whole)).ok_or_else(error)?, fraction_us(fraction).ok_or_else(error)?)
-            }
-            None => (0, 0),
+        let number = |part: &str| part.parse::<i64>().map_err(|_| error());
+        let (first, second) = (parts.next().ok_or_else(error)?, parts.next().ok_or_else(error)?);
+        let (hours, minutes, last) = match parts.next() {
+            Some(third) => (number(first)?, number(second)?, third),
+            None if second.contains('.') => (0, number(first)?, second),
+            None => (number(first)?, number(second)?, "0"),
         };
+        let (whole, fraction) = last.split_once('.').unwrap_or((last, ""));
+        let (seconds, micros) = (number(whole)?, fraction_us(fraction).ok_or_else(error)?);
         if parts.next().is_some() {
             return Err(error());
         }
