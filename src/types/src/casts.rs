@@ -124,6 +124,7 @@ pub fn cast_array(
         },
         (SqlType::Int2Vector | SqlType::OidVector, SqlType::Array(_))
         | (SqlType::Array(_), SqlType::Int2Vector | SqlType::OidVector) => native(array, to),
+        (SqlType::Char, SqlType::Int4) => char_to_integer(array),
         _ if is_string(from) && is_string(to) => string_to_string(array, from, to, context, style),
         // Read as it is written, then cut or padded.
         _ if is_string(from)
@@ -346,14 +347,12 @@ fn string_to_string(
     context: CastContext,
     style: &CastStyle,
 ) -> Result<ArrayRef> {
-    let strings = strings(array)?;
+    let mut strings = strings(array)?;
+    if matches!(from, SqlType::Bpchar(_)) && !matches!(to, SqlType::Bpchar(_) | SqlType::Char) {
+        strings = strings.iter().map(|value| value.map(|text| text.trim_end_matches(' '))).collect();
+    }
     if matches!(to, SqlType::Char | SqlType::Name) {
         return from_text(&(Arc::new(strings) as ArrayRef), to, style);
-    }
-    if matches!(from, SqlType::Bpchar(_)) && !matches!(to, SqlType::Bpchar(_)) {
-        let trimmed: StringArray =
-            strings.iter().map(|value| value.map(|text| text.trim_end_matches(' '))).collect();
-        return limit_length(&trimmed, to, context);
     }
     limit_length(&strings, to, context)
 }
@@ -369,6 +368,15 @@ fn integer_to_char(array: &ArrayRef) -> Result<ArrayRef> {
     let values = array.as_primitive::<Int32Type>();
     let texts = values.iter().map(|value| value.map(one).transpose()).collect::<Result<StringArray>>()?;
     Ok(Arc::new(texts))
+}
+
+/// The byte of a `"char"` as a signed number.
+fn char_to_integer(array: &ArrayRef) -> Result<ArrayRef> {
+    let one = |text: &str| {
+        let escaped = text.strip_prefix('\\').and_then(|digits| u8::from_str_radix(digits, 8).ok());
+        i32::from(escaped.or(text.bytes().next()).unwrap_or(0).cast_signed())
+    };
+    Ok(Arc::new(strings(array)?.iter().map(|text| text.map(one)).collect::<Int32Array>()))
 }
 
 /// varchar(n) and char(n).
