@@ -1,6 +1,6 @@
 //! Arrays from text and binary.
 
-use super::binary::Reader;
+use super::binary::{Reader, is_other_type};
 use super::builder::{ColumnBuilder, InputStyle};
 use crate::oids;
 use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
@@ -278,7 +278,7 @@ pub(super) fn read_array(bytes: &[u8], items: &mut ColumnBuilder) -> Result<Vec<
         return Err(invalid("invalid array flags"));
     }
     let wanted = oids::told_oid(items.ty());
-    if item_oid != wanted {
+    if is_other_type(item_oid, wanted) {
         return Err(Error::new(
             SqlState::DATATYPE_MISMATCH,
             format!("binary data has array element type {item_oid} instead of expected {wanted}"),

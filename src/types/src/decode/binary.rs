@@ -13,6 +13,13 @@ pub(super) fn wrong_format() -> Error {
     Error::new(SqlState::INVALID_BINARY_REPRESENTATION, "incorrect binary data format")
 }
 
+/// Whether the type that an array or a row names for a value contradicts the expected one. Only built-in types have the same oid
+/// in every database, so other oids prove nothing about data that another server or database has written.
+pub(super) fn is_other_type(found: u32, wanted: u32) -> bool {
+    const BUILT_IN_OIDS_END: u32 = 10_000;
+    found != wanted && found.max(wanted) < BUILT_IN_OIDS_END
+}
+
 /// All of a value as a word of N bytes.
 pub(super) fn word<const N: usize>(bytes: &[u8]) -> Result<[u8; N]> {
     match bytes.len() {

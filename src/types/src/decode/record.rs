@@ -1,6 +1,6 @@
 //! Decodes composite values from text and binary form into one column per field.
 
-use super::binary::{Reader, too_short};
+use super::binary::{Reader, is_other_type, too_short};
 use super::builder::{ColumnBuilder, InputStyle};
 use super::vector::nulls;
 use crate::oids;
@@ -61,7 +61,7 @@ impl RecordBuilder {
         let mut values = Vec::with_capacity(self.fields.len());
         for (at, field) in self.fields.iter().enumerate() {
             let (found, wanted) = (reader.i32()? as u32, oids::told_oid(field.ty()));
-            if found != wanted {
+            if is_other_type(found, wanted) {
                 let message = format!(
                     "binary data has type {found} instead of expected {wanted} in record column {}",
                     at + 1

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // tests
 
-use super::{ColumnBuilder, InputStyle, value_from_text};
+use super::{ColumnBuilder, InputStyle, value_from_binary, value_from_text};
 use proptest::prelude::*;
 use quiver_base::SqlType;
 
@@ -104,6 +104,23 @@ fn a_refused_value_leaves_the_rows_before_it() {
         let array = column.finish();
         assert_eq!(array.slice(0, 1).to_data(), array.slice(1, 1).to_data());
     }
+}
+
+#[test]
+fn only_built_in_item_types_must_match_in_a_binary_array() {
+    let read = |name: &str, item_oid: u32, item: &[u8]| {
+        let head = [1, 0, item_oid, 1, 1, item.len() as u32].map(u32::to_be_bytes).concat();
+        value_from_binary(&SqlType::parse(name).unwrap(), &[head.as_slice(), item].concat())
+    };
+    let of_text = |name: &str, text: &str| {
+        value_from_text(&SqlType::parse(name).unwrap(), text, &InputStyle::default()).unwrap()
+    };
+    assert_eq!(
+        read("vector[]", 16_390, &[0, 1, 0, 0, 0x3f, 0x80, 0, 0]).unwrap(),
+        of_text("vector[]", "{[1]}")
+    );
+    assert_eq!(read("text[]", 16_390, b"a").unwrap(), of_text("text[]", "{a}"));
+    assert_eq!(read("text[]", 23, b"a").unwrap_err().state().code(), "42804");
 }
 
 proptest! {
