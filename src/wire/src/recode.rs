@@ -2,7 +2,6 @@
 
 use quiver_base::{Result, SqlType};
 use quiver_types::encoding::Encoding;
-use quiver_types::oids;
 use std::ops::Range;
 
 /// The size of a message's header: its type and length.
@@ -34,13 +33,15 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
     let items = |head: usize, element: Option<&SqlType>| {
         let Some((head, mut rest)) = bytes.split_at_checked(head) else { return Ok(bytes.to_vec()) };
         let mut out = head.to_vec();
+        // The types of a record's fields come from its own type, because an OID does not describe a user-defined type.
+        let mut fields = if let SqlType::Record(record) = ty { Some(record.fields.iter()) } else { None };
         loop {
             let mut own = None;
-            if element.is_none()
-                && let Some((oid, after)) = rest.split_first_chunk()
+            if let Some(fields) = &mut fields
+                && let Some((oid, after)) = rest.split_first_chunk::<4>()
             {
                 out.extend_from_slice(oid);
-                (own, rest) = (oids::type_of_oid(u32::from_be_bytes(*oid)), after);
+                (own, rest) = (fields.next().map(|(_, ty)| ty), after);
             }
             let Some((length, after)) = rest.split_first_chunk() else { break };
             let length = i32::from_be_bytes(*length);
@@ -52,7 +53,7 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
                 out.extend_from_slice(&length.to_be_bytes());
                 continue;
             }
-            let item = match element.or(own.as_ref()) {
+            let item = match element.or(own) {
                 Some(ty) => convert(ty, item, text)?,
                 None => item.to_vec(),
             };
@@ -79,7 +80,7 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
         },
         SqlType::Array(element) | SqlType::MultiArray(element) => {
             let dimensions = bytes.first_chunk().map_or(0, |count| u32::from_be_bytes(*count) as usize);
-            items(12 + 8 * dimensions.min(6), Some(element))
+            items(12 + 8 * dimensions.min(6), Some(element.leaf()))
         }
         SqlType::Range(kind) => items(1, Some(&kind.element())),
         SqlType::Multirange(kind) => items(4, Some(&SqlType::Range(kind.clone()))),
@@ -203,6 +204,21 @@ mod tests {
         columns(latin1(), &mut out, 1).unwrap();
         expected[8] = 0xe9;
         assert_eq!(out, expected);
+    }
+
+    #[test]
+    fn text_inside_nested_records_is_converted() {
+        let record = |field| {
+            let fields = vec![("a".to_owned(), field)];
+            SqlType::Record(Box::new(quiver_base::RecordType { oid: None, fields }))
+        };
+        let with_field = |oid: u32, field: &[u8]| {
+            let head = [1, oid, field.len() as u32].map(u32::to_be_bytes).concat();
+            [head.as_slice(), field].concat()
+        };
+        let nested = |text: &[u8]| with_field(2249, &with_field(25, text));
+        let converted = from_client(latin1(), &record(record(SqlType::Text)), &nested(b"\xe9"));
+        assert_eq!(converted.unwrap(), nested("é".as_bytes()));
     }
 
     #[test]
