@@ -4,11 +4,11 @@ use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use arrow::array::{Array, ArrayRef, new_null_array};
 use datafusion::common::{DFSchema, ScalarValue};
-use datafusion::sql::sqlparser::ast::{self, UnaryOperator, Value, ValueWithSpan};
+use datafusion::sql::sqlparser::ast::{self, CastKind, UnaryOperator, Value, ValueWithSpan};
 use quiver_analyzer::bind::{Binder, Clause, about_literal};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::is_time;
-use quiver_types::decode::ColumnBuilder;
+use quiver_types::decode::{ColumnBuilder, value_from_text};
 use quiver_types::oids::shows_name;
 use quiver_types::{CastContext, cast_array, from_datafusion, is_text, without_modifier};
 use std::sync::Arc;
@@ -101,7 +101,7 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
         },
         // A cast to the column's own type, such as '[1,2,3]'::vector or $1::vector. A cast to a domain is excluded because it
         // adds constraints.
-        ast::Expr::Cast { expr, data_type, .. }
+        ast::Expr::Cast { kind, expr, data_type, .. }
             if !has_fields(data_type) && ty.interval_fields().is_none() =>
         {
             let names = binder.type_names();
@@ -119,7 +119,9 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
                 ast::Expr::Value(ValueWithSpan { value: Value::SingleQuotedString(text), .. })
                     if !is_text(ty) =>
                 {
-                    Some(Cell::Text(text.clone()))
+                    let is_null = *kind == CastKind::TryCast
+                        && value_from_text(&without_modifier(ty), text, &binder.style.input).is_err();
+                    Some(if is_null { Cell::Null } else { Cell::Text(text.clone()) })
                 }
                 _ => None,
             }
@@ -155,7 +157,9 @@ fn number(text: &str, ty: &SqlType) -> Option<Cell> {
         SqlType::Int4 => text.parse::<i32>().is_ok(),
         SqlType::Int8 => text.parse::<i64>().is_ok(),
         SqlType::Float4 | SqlType::Float8 | SqlType::Numeric(_) => !text.contains('_'),
-        SqlType::Text | SqlType::Varchar(None) => integer && text.len() < 18 && !text.starts_with('0'),
+        SqlType::Text | SqlType::Varchar(None) => {
+            integer && text.len() < 18 && !text.trim_start_matches('-').starts_with('0')
+        }
         _ => false,
     };
     plain.then(|| Cell::Text(text.to_owned()))
