@@ -181,17 +181,27 @@ impl BoundConflict {
         self.update.as_ref().map(|update| update.kept_columns.as_slice())
     }
 
-    /// For how long it means the same.
-    pub(super) fn reuse(&self) -> Reuse {
-        let exprs = self.update.iter().flat_map(|update| {
+    /// The expressions of DO UPDATE.
+    fn exprs(&self) -> impl Iterator<Item = &RowExpr> {
+        self.update.iter().flat_map(|update| {
             update
                 .assignments
                 .iter()
                 .map(|(_, expr)| expr)
                 .chain(&update.condition)
                 .chain(update.shared.exprs())
-        });
-        Reuse::of_all(exprs.map(RowExpr::reuse)).only_if(self.update.iter().all(|it| it.barriers.is_empty()))
+        })
+    }
+
+    /// Whether DO UPDATE has a subquery. It runs after the statement has written other rows.
+    pub(super) fn has_subquery(&self) -> bool {
+        self.exprs().any(RowExpr::has_subquery)
+    }
+
+    /// For how long it means the same.
+    pub(super) fn reuse(&self) -> Reuse {
+        Reuse::of_all(self.exprs().map(RowExpr::reuse))
+            .only_if(self.update.iter().all(|it| it.barriers.is_empty()))
     }
 
     /// Whether it reads none of some parameters, and the proposed value at a position only to assign it to its own column.

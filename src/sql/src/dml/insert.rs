@@ -101,6 +101,7 @@ impl BoundInsert {
     fn reads_after_write(&self) -> bool {
         !self.check_options.is_empty()
             || self.returning.as_ref().is_some_and(Returning::has_subquery)
+            || self.conflict.as_ref().is_some_and(BoundConflict::has_subquery)
             || self.checks.policies_read_table()
     }
 
