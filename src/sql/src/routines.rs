@@ -5,6 +5,7 @@
 //! | `frame.rs` | The variables of a running call, and its result |
 //! | `control.rs` | Blocks, handlers, conditions and loops |
 //! | `sql.rs` | The SQL statements and expressions of a body, and their cached plans |
+//! | `wanted.rs` | How many rows of its query a statement reads |
 //! | `dynamic.rs` | EXECUTE |
 //! | `insert_batch.rs` | The rows of a repeated INSERT, which are written together |
 //! | `lockstep.rs` | Calls that run together, with an array of values in each variable |
@@ -29,6 +30,7 @@ mod results;
 mod sql;
 mod validate;
 mod value;
+mod wanted;
 
 use arrow::array::{ArrayRef, ListArray};
 use arrow::buffer::OffsetBuffer;

@@ -5,8 +5,9 @@ use super::cursors::Opening;
 use super::frame::Frame;
 use super::lockstep::check_effect;
 use super::messages::is_caught;
-use super::sql::{ResultRows, Wanted};
+use super::sql::ResultRows;
 use super::value::{Value, mismatch};
+use super::wanted::Wanted;
 use arrow::array::AsArray;
 use arrow::datatypes::Int32Type;
 use futures::future::BoxFuture;
@@ -411,7 +412,7 @@ impl<'a> Frame<'a> {
                     return Box::pin(self.repeat_over_cursor(label, (targets, query), rows, steps)).await;
                 }
                 self.is_in_writing_loop |= !rows.is_of_query();
-                if self.row_count == 0 {
+                if rows.count == 0 {
                     self.assign_row(targets, &Value::without_row(&rows.ty)?)?;
                 }
                 Box::new(rows.into_each())

@@ -2,8 +2,9 @@
 //! Only a query that locks its rows is read as they are fetched.
 
 use super::frame::Frame;
-use super::sql::{ResultRows, Wanted};
+use super::sql::ResultRows;
 use super::value::Value;
+use super::wanted::Wanted;
 use crate::dml::Held;
 use arrow::array::UInt32Array;
 use arrow::compute::take_record_batch;

@@ -3,8 +3,9 @@
 
 use super::control::null_not_allowed;
 use super::frame::Frame;
-use super::sql::{Prepared, ResultRows, Wanted};
+use super::sql::{Prepared, ResultRows};
 use super::value::{Value, scalar};
+use super::wanted::Wanted;
 use crate::nested_execute::executed_statement;
 use crate::plan_cache::{Lifted, Shapes, TEXT_BYTES_MAX, Written};
 use crate::statement::{self, OutdatedAnalysis};

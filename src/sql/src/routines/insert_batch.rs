@@ -4,7 +4,8 @@
 //! a table or has an effect, before an error is reported, and when the last call of a batch of calls ends.
 
 use super::frame::Frame;
-use super::sql::{Prepared, Wanted};
+use super::sql::Prepared;
+use super::wanted::Wanted;
 use crate::conform::joined;
 use crate::statement::without_hidden_values;
 use arrow::array::ArrayRef;

@@ -15,8 +15,9 @@ pub(super) use results::Returned;
 
 use super::cell::Cell;
 use super::frame::Frame;
-use super::sql::{Prepared, Wanted};
+use super::sql::Prepared;
 use super::value::{Value, check_size, fields_of, repeated};
+use super::wanted::Wanted;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array};
 use arrow::compute::{is_not_null, not, prep_null_mask_filter};
 use datafusion::common::runtime::SpawnedTask;

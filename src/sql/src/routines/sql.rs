@@ -6,6 +6,7 @@ use super::frame::Frame;
 use super::items::Append;
 use super::lockstep::{Joined, check_effect};
 use super::value::{Value, detached, fields_of, scalar};
+use super::wanted::Wanted;
 use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
 use arrow::array::ArrayRef;
@@ -150,26 +151,6 @@ impl Prepared {
     fn is_query(&self) -> bool {
         matches!(self.tree(), Some(ast::Statement::Query(_))) && !self.analyzed.parsed.writes_in_with()
             || matches!(self.analyzed.parsed.statement, Statement::Historical(_))
-    }
-}
-
-/// How many rows of a statement are read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wanted {
-    /// The statement runs to its end, and its rows are only counted.
-    Count,
-    /// At least this many.
-    Rows(usize),
-    All,
-    /// All, unless the query locks them. Each is then read and locked when it is fetched.
-    AsLoop,
-    /// The same for a cursor with a name, whose rows may end with their places.
-    AsCursor,
-}
-
-impl Wanted {
-    pub(super) fn marked(self, parsed: Parsed) -> Arc<Parsed> {
-        Arc::new(if self == Wanted::AsCursor { parsed.with_row_places() } else { parsed })
     }
 }
 
@@ -404,7 +385,7 @@ impl Frame<'_> {
                 }
                 Query::Dynamic { text, using } => self.execute_text(*text, using, wanted).await?,
             };
-            self.row_count = if let Wanted::Rows(most) = wanted { rows.count.min(most) } else { rows.count };
+            self.row_count = wanted.row_count(rows.count).unwrap_or(self.row_count);
             Ok(rows)
         })
     }
@@ -519,7 +500,9 @@ impl Frame<'_> {
         {
             return Ok(());
         }
-        let rows = self.query(query, if into.is_empty() { Wanted::Count } else { Wanted::Rows(2) }).await?;
+        // As in PostgreSQL, EXECUTE runs to its end even with INTO.
+        let runs_to_end = into.is_empty() || matches!(query, Query::Dynamic { .. });
+        let rows = self.query(query, if runs_to_end { Wanted::Count } else { Wanted::Rows(2) }).await?;
         let (statement, has_rows) = (&rows.statement, rows.statement.analyzed.columns.is_some());
         let mut allows_many = !is_strict;
         if let (Query::Static(sql), Some(tree)) = (query, statement.tree()) {
@@ -552,7 +535,7 @@ impl Frame<'_> {
                         "query returned more than one row",
                     )?;
                 }
-                self.row_count = count.min(1);
+                self.row_count = if runs_to_end { count } else { count.min(1) };
                 self.assign_row(into, &if count == 0 { Value::without_row(&rows.ty)? } else { rows.first()? })
             }
         }

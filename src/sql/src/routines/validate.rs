@@ -3,8 +3,8 @@
 use super::Instance;
 use super::frame::Frame;
 use super::messages::{pieces, state_of};
-use super::sql::Wanted;
 use super::value::fields_of;
+use super::wanted::Wanted;
 use quiver_analyzer::bind::{declared_callee, result_columns};
 use quiver_analyzer::context::{CallKind, Callee, StatementContext};
 use quiver_base::{Result, SqlState, SqlType};

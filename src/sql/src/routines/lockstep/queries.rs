@@ -2,8 +2,9 @@
 
 use super::Lockstep;
 use crate::conform::{joined, list_of};
-use crate::routines::sql::{Prepared, QUERY_ROWS, ResultRows, Wanted};
+use crate::routines::sql::{Prepared, QUERY_ROWS, ResultRows};
 use crate::routines::value::{Value, check_size, fields_of};
+use crate::routines::wanted::Wanted;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array};
 use arrow::compute::{filter, take};
 use arrow::datatypes::Int64Type;
