@@ -5,11 +5,12 @@
 
 use super::extensions::{argument_types, arguments, is_installed, split_schema};
 use super::resolve::undefined_function;
-use crate::bind::build::{call, native};
+use crate::bind::build::{boxed, call, native};
+use crate::bind::operators::choices;
 use crate::bind::types::casts::literal;
 use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, Operator, lit};
+use datafusion::logical_expr::{Case, Expr, Operator, lit};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{exact, unaccent_by_dictionary};
 use quiver_types::is_text;
@@ -92,7 +93,14 @@ pub(in crate::bind) fn function(written: &str, args: &[Expr], typing: &Typing<'_
         ("set_limit", [null @ Expr::Literal(ScalarValue::Float32(None), _)]) => null.clone(),
         ("set_limit", [limit]) => {
             let args = vec![setting_name("similarity"), typing.cast(limit.clone(), &Text)?, lit(false)];
-            typing.cast(typing.call("set_config", args)?, &Float4)?
+            let set = typing.cast(typing.call("set_config", args)?, &Float4)?;
+            if matches!(limit, Expr::Literal(..)) {
+                set
+            } else {
+                // `set_config` would reset the threshold for a NULL.
+                let branch = (boxed(limit.clone().is_not_null()), boxed(set));
+                choices::case(Case::new(None, vec![branch], None), typing)?
+            }
         }
         ("unaccent", [_, _]) => {
             let objects = typing.binder.database.text_search.clone();
