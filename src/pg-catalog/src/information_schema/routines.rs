@@ -9,6 +9,7 @@ use crate::extension_functions;
 use crate::privileges::{Visibility, protected};
 use quiver_catalog::{ConstraintKind, Language, Privileges, Routine, RoutineVolatility, Securable};
 use quiver_types::catalog::{PG_CATALOG, fixed};
+use std::collections::HashSet;
 
 /// information_schema.routines: the built-in functions, and those of users and extensions that the role may execute.
 pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
@@ -16,6 +17,8 @@ pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
     for function in functions().chain(of_database(context)) {
         let (data_type, udt_schema, udt_name) = type_names(context, function.returns);
         let has_result = !function.routine.is_some_and(|it| it.is_procedure);
+        let is_aggregate = function.routine.is_some_and(|it| it.aggregate.is_some());
+        let kind = function.routine.map_or("function", Routine::noun);
         rows.push([
             ("specific_catalog", database.into()),
             ("specific_schema", function.schema.into()),
@@ -23,7 +26,7 @@ pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("routine_catalog", database.into()),
             ("routine_schema", function.schema.into()),
             ("routine_name", function.name.into()),
-            ("routine_type", function.routine.map_or("function", Routine::noun).to_uppercase().into()),
+            ("routine_type", (!is_aggregate).then(|| kind.to_uppercase()).into()),
             ("data_type", has_result.then_some(data_type).into()),
             ("type_udt_catalog", has_result.then_some(database).into()),
             ("type_udt_schema", has_result.then_some(udt_schema).into()),
@@ -43,7 +46,7 @@ pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("parameter_style", "GENERAL".into()),
             ("is_deterministic", if function.volatility == "i" { "YES" } else { "NO" }.into()),
             ("sql_data_access", "MODIFIES".into()),
-            ("is_null_call", if function.strict { "YES" } else { "NO" }.into()),
+            ("is_null_call", has_result.then_some(if function.strict { "YES" } else { "NO" }).into()),
             ("schema_level_routine", "YES".into()),
             ("max_dynamic_result_sets", 0.into()),
             (
@@ -212,6 +215,8 @@ fn type_names(context: &CatalogContext, oid: u32) -> (String, &str, String) {
 /// information_schema.check_constraints: checks, and the NOT NULLs that the standard takes for checks.
 pub(crate) fn check_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
     super::types::domain_checks(context, rows);
+    // The view names no table, so equal checks of one schema, such as those of partitions, share a row.
+    let mut listed = HashSet::new();
     for table in Visibility::of(context).owned_tables(context, rows.selection()) {
         let schema = context.schema_name(table.schema);
         let mut push = |name: String, clause: String| {
@@ -223,16 +228,19 @@ pub(crate) fn check_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
             ]);
         };
         for constraint in &table.constraints {
-            if let ConstraintKind::Check { sql, .. } = &constraint.kind {
-                push(
-                    constraint.name.clone(),
-                    format!("({})", crate::deparse::index_text::expression_text(table, sql, false)),
-                );
+            if let ConstraintKind::Check { sql, not_valid, no_inherit, .. } = &constraint.kind {
+                let condition = crate::deparse::index_text::expression_text(table, sql, false);
+                let inheritance = if *no_inherit { " NO INHERIT" } else { "" };
+                let validity = if *not_valid { " NOT VALID" } else { "" };
+                let clause = format!("({condition}){inheritance}{validity}");
+                if listed.insert((table.schema, constraint.name.clone(), clause.clone())) {
+                    push(constraint.name.clone(), clause);
+                }
             }
         }
         for column in table.columns.iter().filter(|column| column.not_null && !column.dropped) {
             let name = format!("{}_{}_{}_not_null", table.schema, table.id.0, column.id.0);
-            push(name, format!("{} IS NOT NULL", names::quote_ident(&column.name)));
+            push(name, format!("{} IS NOT NULL", column.name));
         }
     }
 }

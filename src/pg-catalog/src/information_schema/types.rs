@@ -86,11 +86,12 @@ pub(super) fn domain_checks(context: &CatalogContext, rows: &mut Rows<'_>) {
     for it in owned_domains(context) {
         for check in &it.checks {
             let condition = condition_of_value(&check.sql, &it.base, false);
+            let validity = if check.is_unvalidated { " NOT VALID" } else { "" };
             rows.push([
                 ("constraint_catalog", context.database.name.as_str().into()),
                 ("constraint_schema", context.schema_name(it.schema).into()),
                 ("constraint_name", check.name.as_str().into()),
-                ("check_clause", format!("({condition})").into()),
+                ("check_clause", format!("({condition}){validity}").into()),
             ]);
         }
     }
