@@ -10,6 +10,7 @@ use super::deparse::column_name;
 use super::privileges::Visibility;
 use crate::context::rows::{Cell, Rows};
 use crate::definitions::simple_views::updatable_columns;
+use crate::definitions::table_views::is_fixed_table;
 use crate::deparse::index_text::default_text;
 use crate::deparse::index_text::expression_text;
 use quiver_base::{IndexId, SqlType};
@@ -32,22 +33,27 @@ pub(super) fn schemata(context: &CatalogContext, rows: &mut Rows<'_>) {
 /// information_schema.tables: user tables, and the system's as PostgreSQL lists them.
 pub(super) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
     let (selection, visible) = (rows.selection(), Visibility::of(context));
-    let mut push = |schema: String, name: &str, kind: &str, insertable: bool| {
+    let mut push = |schema: String, name: &str, kind: &str, insertable: bool, of_type: Option<u32>| {
+        let of_type = of_type.and_then(|oid| context.database.composites.get(&oid));
         rows.push([
             ("table_catalog", context.database.name.as_str().into()),
             ("table_schema", schema.into()),
             ("table_name", name.into()),
             ("table_type", kind.into()),
             ("is_insertable_into", if insertable { "YES" } else { "NO" }.into()),
-            ("is_typed", "NO".into()),
+            ("is_typed", if of_type.is_some() { "YES" } else { "NO" }.into()),
+            ("user_defined_type_catalog", of_type.map(|_| context.database.name.clone()).into()),
+            ("user_defined_type_schema", of_type.map(|it| context.schema_name(it.schema)).into()),
+            ("user_defined_type_name", of_type.map(|it| it.name.clone()).into()),
         ]);
     };
     for (schema, name) in quiver_types::catalog::fixed().relations.keys().filter(|(schema, name)| {
         selection.contains_name(name) && visible.shows_system_relation(*schema, name)
     }) {
+        let is_table = is_fixed_table(*schema, name);
         let schema =
             if *schema == quiver_types::catalog::PG_CATALOG { "pg_catalog" } else { "information_schema" };
-        push(schema.to_owned(), name, "VIEW", false);
+        push(schema.to_owned(), name, if is_table { "BASE TABLE" } else { "VIEW" }, is_table, None);
     }
     for table in selection
         .tables(context)
@@ -59,6 +65,7 @@ pub(super) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             &table.name,
             if table.is_temporary() { "LOCAL TEMPORARY" } else { "BASE TABLE" },
             true,
+            table.of_type(),
         );
     }
     for view in selection.views(context).into_iter().filter(|it| visible.shows_relation(it.id)) {
@@ -67,6 +74,7 @@ pub(super) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             &view.name,
             "VIEW",
             updatable_columns(&context.database, view).contains(&true),
+            None,
         );
     }
 }

@@ -47,7 +47,8 @@ pub(crate) fn pg_tables(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
-fn is_fixed_table(schema: u32, name: &str) -> bool {
+/// Whether a system relation is a table of `pg_catalog`, and not a view.
+pub(crate) fn is_fixed_table(schema: u32, name: &str) -> bool {
     let Some(classes) = fixed().tables.get("pg_class") else { return false };
     schema != INFORMATION_SCHEMA
         && rows_with("pg_class", "relname", name).any(|row| classes.value(row, "relkind") == Some("r"))
