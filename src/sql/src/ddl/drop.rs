@@ -15,6 +15,7 @@ use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table};
 use quiver_parser::ddl::ObjectKind;
 use quiver_parser::{folded, parse_expression};
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ pub(super) async fn drop_objects(
         drop_tables(ctx, kind, names, if_exists, cascade).await?;
         return done(&format!("DROP {}", kind.keyword()));
     }
-    for name in names {
+    for name in distinct_relations(ctx, kind, names) {
         let dropped = match kind {
             ObjectKind::Index => drop_index(ctx, name, if_exists, cascade).await,
             ObjectKind::Sequence => drop_sequence(ctx, name, if_exists).await,
@@ -48,6 +49,26 @@ pub(super) async fn drop_objects(
         }
     }
     done(&format!("DROP {}", kind.keyword()))
+}
+
+/// Keeps one name for each relation. Once the relation is dropped, a second name would find another one further along the search path,
+/// for which the statement was not authorised.
+fn distinct_relations<'a>(
+    ctx: &StatementContext<'_>,
+    kind: ObjectKind,
+    names: &'a [ObjectName],
+) -> Vec<&'a ObjectName> {
+    let oid = |name: &ObjectName| {
+        let name = split(ctx, name).ok()?;
+        match kind {
+            ObjectKind::Index => index(ctx, &name).map(|(table, at)| table.indexes[at].id.0),
+            ObjectKind::Sequence => sequence(ctx, &name).map(|it| it.id.0),
+            ObjectKind::View => view(ctx, &name).map(|it| it.id.0),
+            _ => None,
+        }
+    };
+    let mut seen = HashSet::new();
+    names.iter().filter(|&name| oid(name).is_none_or(|oid| seen.insert(oid))).collect()
 }
 
 fn missing(

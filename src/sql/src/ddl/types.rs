@@ -24,6 +24,7 @@ use quiver_functions::quote_ident;
 use quiver_parser::ddl::{DomainChange, LabelPosition, TypeChange};
 use quiver_parser::folded;
 use quiver_types::oids;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The longest label, in bytes.
@@ -271,13 +272,14 @@ pub(super) async fn drop_types(
     let rows: Vec<_> = names.iter().filter_map(|name| composites::find(ctx, name)).collect();
     let others: Vec<_> = names.iter().filter(|name| composites::find(ctx, name).is_none()).collect();
     composites::drop_types(ctx, &rows).await?;
-    let mut going = std::collections::BTreeSet::new();
+    // All names are resolved first, because a dropped type would uncover another one further along the search path.
+    let (mut going, mut going_domains) = (BTreeSet::new(), BTreeMap::new());
     for name in others {
         let path = ctx.settings.search_path();
         let domain = split(ctx, name).ok();
         let domain = domain.and_then(|name| find_domain(&ctx.txn.database(), &path, &name).cloned());
         if let Some(domain) = domain {
-            drop_domain(ctx, &domain).await?;
+            going_domains.insert(domain.oid, domain);
             continue;
         }
         let found = match split(ctx, name).and_then(|name| find(ctx, &name)) {
@@ -289,6 +291,9 @@ pub(super) async fn drop_types(
             Err(error) => return Err(error),
         };
         going.insert(found.ty.oid);
+    }
+    for domain in going_domains.values() {
+        drop_domain(ctx, domain).await?;
     }
     let database = ctx.txn.database();
     for oid in &going {

@@ -22,6 +22,7 @@ use quiver_parser::folded;
 use quiver_pg_catalog::dependencies::Site;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion, literal_type, oids, without_modifier};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// DROP DOMAIN.
@@ -30,12 +31,19 @@ pub(in crate::ddl) async fn drop_domains(
     names: &[ObjectName],
     if_exists: bool,
 ) -> Result<Outcome> {
+    // All names are resolved first, because a dropped domain would uncover another one further along the search path.
+    let mut going = BTreeMap::new();
     for name in names {
         match find(ctx, name) {
-            Ok(found) => drop_domain(ctx, &found).await?,
+            Ok(found) => {
+                going.insert(found.oid, found);
+            }
             Err(error) if if_exists => skipping(ctx, error.state(), format!("{}, skipping", error.message())),
             Err(error) => return Err(error),
         }
+    }
+    for domain in going.values() {
+        drop_domain(ctx, domain).await?;
     }
     done("DROP DOMAIN")
 }

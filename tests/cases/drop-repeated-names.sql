@@ -1,0 +1,22 @@
+-- A DROP that names an object twice leaves the object of that name in a later schema of the search path.
+CREATE SCHEMA s;
+CREATE VIEW v AS SELECT 1 AS a;
+CREATE SEQUENCE q;
+CREATE TABLE t (a int);
+CREATE INDEX i ON t (a);
+CREATE DOMAIN d AS int;
+CREATE TYPE e AS ENUM ('x');
+SET search_path = s, public;
+CREATE VIEW v AS SELECT 2 AS a;
+CREATE SEQUENCE q;
+CREATE TABLE t (a int);
+CREATE INDEX i ON t (a);
+CREATE DOMAIN d AS int;
+CREATE DOMAIN e AS int;
+DROP VIEW v, v;
+DROP SEQUENCE s.q, q;
+DROP INDEX i, i;
+DROP DOMAIN d, d;
+DROP TYPE e, e;
+SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relname IN ('v', 'q', 'i') ORDER BY 1, 2;
+SELECT nspname, typname FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace WHERE typname IN ('d', 'e') ORDER BY 1, 2;
