@@ -2,7 +2,8 @@
 
 use super::constraint::skipping;
 use super::done;
-use super::names::{creation_schema, is_missing, is_taken, last_part, schema, sequence, split, table};
+use super::names::{creation_schema, is_missing, is_taken, last_part, sequence, split, table};
+use super::relation::new_schema;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
 use quiver_analyzer::context::StatementContext;
@@ -311,7 +312,8 @@ pub(super) fn altered(
                 changed.name = new;
             }
             SequenceOption::SetSchema(ident) => {
-                changed.schema = schema(&ctx.txn.database(), &folded(ident))?.id;
+                let moved = new_schema(&ctx.txn.database(), changed.schema, ident, &[&changed.name])?;
+                changed.schema = moved.unwrap_or(changed.schema);
             }
             SequenceOption::OwnerTo(owner) => changed.owner = super::names::new_owner(ctx, owner)?,
             SequenceOption::Cache(size) => changed.cache = Some(check_cache(*size)?),
