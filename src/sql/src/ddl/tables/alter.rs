@@ -97,6 +97,8 @@ enum Pass {
     /// New columns and new types.
     Columns,
     SetNotNull,
+    /// Primary and unique keys, which a foreign key of the same statement may reference.
+    Keys,
     Other,
     /// Storage settings and OF, which see the columns as they end up.
     Last,
@@ -115,6 +117,10 @@ impl Pass {
             TableAction::AlterColumn(_, DropDefault | DropNotNull) => Pass::DropAttribute,
             TableAction::AddColumn { .. } | TableAction::AlterColumn(_, SetType { .. }) => Pass::Columns,
             TableAction::AlterColumn(_, SetNotNull) => Pass::SetNotNull,
+            TableAction::AddConstraint(TableConstraint {
+                definition: ConstraintDefinition::Key(_) | ConstraintDefinition::KeyOfIndex { .. },
+                ..
+            }) => Pass::Keys,
             TableAction::Storage(_) | TableAction::Of(_) => Pass::Last,
             _ => Pass::Other,
         }
