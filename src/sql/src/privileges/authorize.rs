@@ -29,6 +29,8 @@ pub(super) struct Check<'a> {
     pub(super) names: Names<'a>,
     access: &'a Access,
     authority: Authority,
+    /// The schema and the name of the table that the statement creates.
+    created: Option<(u32, String)>,
 }
 
 /// Raises 42501 unless the role may run the statement on the objects that it names.
@@ -52,7 +54,7 @@ fn kind_of(relation: &Relation) -> ddl::ObjectKind {
 
 impl<'a> Check<'a> {
     pub(super) fn new(ctx: &StatementContext<'_>, access: &'a Access) -> Check<'a> {
-        Check { names: Names::new(ctx, access), access, authority: Authority::Ordinary }
+        Check { names: Names::new(ctx, access), access, authority: Authority::Ordinary, created: None }
     }
 
     fn statement(&mut self, statement: &Ddl) -> Result<()> {
@@ -279,6 +281,8 @@ impl<'a> Check<'a> {
 
     fn create_table(&mut self, create: &CreateTable) -> Result<()> {
         self.create(&create.name)?;
+        let name = self.names.split(&create.name)?;
+        self.created = self.names.creation_schema(&name).map(|schema| (schema, name.name));
         if let Some(of) = &create.partition_of {
             self.own_named(ddl::ObjectKind::Table, &of.parent)?;
             self.column_constraints(of.columns.iter().flat_map(|(_, constraints)| constraints))?;
@@ -318,7 +322,10 @@ impl<'a> Check<'a> {
     fn constraint(&self, constraint: &TableConstraint) -> Result<()> {
         match &constraint.definition {
             ConstraintDefinition::ForeignKey(key) => {
-                let tables = self.relations(ddl::ObjectKind::Table, &key.table)?;
+                let mut tables = self.relations(ddl::ObjectKind::Table, &key.table)?;
+                if self.is_created(&key.table)? {
+                    tables.clear();
+                }
                 tables.iter().try_for_each(|table| self.reference(&table.object, &key.referenced))
             }
             ConstraintDefinition::Check(_)
@@ -326,6 +333,15 @@ impl<'a> Check<'a> {
             | ConstraintDefinition::Key(_)
             | ConstraintDefinition::KeyOfIndex { .. } => Ok(()),
         }
+    }
+
+    /// Whether a name means the table that the statement creates, which hides the tables of later schemas in the search path.
+    fn is_created(&self, name: &ObjectName) -> Result<bool> {
+        let Some((own, created)) = &self.created else { return Ok(false) };
+        let (name, database) = (self.names.split(name)?, self.access.database());
+        let is_free = |schema: &u32| database.table_named(*schema, &name.name).is_none();
+        Ok(name.name == *created
+            && self.names.schemas(&name).into_iter().take_while(is_free).any(|it| it == *own))
     }
 
     /// A foreign key needs REFERENCES on the named columns, or on those of the primary key.
@@ -397,10 +413,10 @@ impl<'a> Check<'a> {
         };
         let is_elsewhere = |object: &Protected| !object.schema.is_some_and(is_own_schema);
         objects.names.iter().try_for_each(|name| match objects.kind {
-            Kind::Table | Kind::View | Kind::Index | Kind::Sequence => {
-                let found = self.relations(objects.kind, name)?;
-                let mut found =
-                    found.iter().filter(|it| kind_of(it) == objects.kind && is_elsewhere(&it.object));
+            Kind::Table | Kind::View | Kind::MaterializedView | Kind::Index | Kind::Sequence => {
+                let kind = if objects.kind == Kind::MaterializedView { Kind::Table } else { objects.kind };
+                let found = self.relations(kind, name)?;
+                let mut found = found.iter().filter(|it| kind_of(it) == kind && is_elsewhere(&it.object));
                 found.try_for_each(|relation| self.own_found(relation))
             }
             Kind::Type | Kind::Domain => {
@@ -417,7 +433,7 @@ impl<'a> Check<'a> {
                     self.own_text_search(kind, name)
                 }
             }
-            Kind::Schema | Kind::Extension | Kind::MaterializedView => self.own_named(objects.kind, name),
+            Kind::Schema | Kind::Extension => self.own_named(objects.kind, name),
         })
     }
 
