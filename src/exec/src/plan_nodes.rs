@@ -7,7 +7,6 @@ use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::window::WindowExpr;
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
@@ -24,6 +23,7 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use std::any::{Any, TypeId};
 use std::sync::Arc;
 
@@ -169,6 +169,18 @@ pub(crate) fn runs_on_demand(plan: &Plan) -> bool {
 /// Whether an operator returns exactly the rows and columns of its input, perhaps in other partitions.
 pub(crate) fn is_transparent(plan: &Plan) -> bool {
     matches!(role(plan), Role::Passes | Role::Moves) && plan.fetch().is_none()
+}
+
+/// Whether a plan promises an order that holds only within each branch of a union. An executor that puts all rows into one partition
+/// does not keep that order.
+pub(crate) fn is_sorted_by_branch(plan: &Plan) -> bool {
+    plan.output_partitioning().partition_count() > 1
+        && plan.output_ordering().is_some()
+        && match role(plan) {
+            Role::Unites => true,
+            Role::Sorts => false,
+            _ => plan.children().into_iter().any(is_sorted_by_branch),
+        }
 }
 
 /// The roles of DataFusion's operators. The inline executor looks up each operator that it runs, so this is a table

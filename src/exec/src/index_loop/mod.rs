@@ -24,7 +24,7 @@ mod slices;
 pub(crate) use slices::{SLICE_ROWS, Slices};
 
 use crate::operators::rounds::TopKRoundsExec;
-use crate::plan_nodes::{Plan, Role, SHARED_QUERY, role};
+use crate::plan_nodes::{Plan, Role, SHARED_QUERY, is_sorted_by_branch, role};
 use crate::scan::CollectionScanExec;
 use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::limit::GlobalLimitExec;
@@ -48,6 +48,10 @@ impl IndexLoop {
 /// A plan that reads no outer value runs once for the whole slice. Only a translation can tell that, because unknown operators may
 /// hide their expressions.
 fn translated(plan: &Plan, scope: &Scope<'_>) -> Option<Node> {
+    // The limit is meant for each branch, but the first branch would use it up.
+    if plan.fetch().is_some() && is_sorted_by_branch(plan) {
+        return None;
+    }
     let reads_before = scope.reads();
     let node = order::limited(
         operator(plan, scope)?,

@@ -16,7 +16,7 @@ use crate::operators::found_rows::in_memory;
 use crate::operators::rounds::{TopKRoundsExec, WholeGroupsExec};
 use crate::operators::subqueries::{SubqueriesExec, is_deferrable};
 use crate::operators::work_table::WorkTableExec;
-use crate::plan_nodes::{Plan, Role, role, windows_of};
+use crate::plan_nodes::{Plan, Role, is_sorted_by_branch, role, windows_of};
 use crate::scalar::one_row::projected;
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
@@ -69,6 +69,10 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
     check_interrupts().map_err(to_datafusion)?;
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
         return scan.rows_inline(run.context.clone()).map_err(to_datafusion);
+    }
+    // The limit is meant for each branch, but the first branch would use it up.
+    if plan.fetch().is_some() && is_sorted_by_branch(plan) {
+        return Ok(None);
     }
     let is_single = |plan: &Plan| plan.output_partitioning().partition_count() == 1;
     // Such an operator passes on the first partition, which has all rows in an inline run.
@@ -252,6 +256,13 @@ fn sorted(
 fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     let Some(first) = over_raw_rows(aggregate) else { return Ok(None) };
     let is_plain = aggregate.group_expr().is_true_no_grouping() && first.group_expr().is_true_no_grouping();
+    // An aggregate over sorted rows ends a group when its key changes, although the next branch may have that key again.
+    if !is_plain
+        && is_sorted_by_branch(first.input())
+        && first.required_input_ordering().iter().any(Option::is_some)
+    {
+        return Ok(None);
+    }
     let Some(found) = rows(first.input(), run)? else { return Ok(None) };
     if !is_plain {
         let whole = AggregateExec::try_new(
