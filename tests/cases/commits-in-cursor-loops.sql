@@ -31,3 +31,13 @@ BEGIN
     COMMIT;
     FETCH c INTO n;
 END $$;
+-- After COMMIT, a loop's cursor no longer names a stored row.
+DO $$
+DECLARE c CURSOR FOR SELECT id FROM jobs ORDER BY id FOR UPDATE;
+BEGIN
+    FOR r IN c LOOP
+        UPDATE jobs SET done = 9 WHERE CURRENT OF c;
+        COMMIT;
+    END LOOP;
+END $$;
+SELECT id FROM jobs WHERE done = 9;

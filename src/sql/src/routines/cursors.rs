@@ -13,6 +13,7 @@ use quiver_analyzer::context::OpenCursor;
 use quiver_base::{Error, Result, SqlState};
 use quiver_parser::plpgsql::{Count, Movement, Query, Slot, Target};
 use quiver_types::from_datafusion;
+use std::sync::Arc;
 
 /// The memory charged for a cursor in addition to its rows.
 const CURSOR_BYTES: usize = 1 << 10;
@@ -152,11 +153,15 @@ impl Frame<'_> {
         for name in &names {
             self.load(name, |_| usize::MAX).await?;
         }
-        let held: Vec<_> = {
+        let mut held: Vec<_> = {
             let open = &mut self.ctx.calls.cursors.lock().open;
             names.iter().filter_map(|name| open.remove_entry(name)).collect()
         };
         let ended = self.ctx.end_transaction(commits).await;
+        if ended.is_ok() {
+            // Their rows are no longer locked and may be outdated, so WHERE CURRENT OF must fail.
+            held.iter_mut().for_each(|(_, cursor)| cursor.locked = Some(Arc::default()));
+        }
         self.ctx.calls.cursors.lock().open.extend(held);
         ended
     }
