@@ -11,7 +11,7 @@ use crate::intercepted::intercept;
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, ShardId};
 use quiver_raft::{Entry, StateMachine};
-use quiver_storage::{Objects, Publish};
+use quiver_storage::{CloneSource, Objects, Publish};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(super) struct Unarchived {
     /// Only publishes after the watermark are checked. An earlier publish is applied even without its objects, because they have
     /// been replaced since, and skipping it would keep all later rows of its shard in memory.
     watermark: Mutex<Positions>,
-    /// The shards for which a spill has been skipped.
+    /// The shards for which a spill has been skipped, and their later clones.
     unspilled: Mutex<BTreeSet<ShardId>>,
     /// Applying an entry cannot fail, so the error of a failed request to the archive is stored here.
     failure: Mutex<Option<Error>>,
@@ -62,11 +62,24 @@ impl Unarchived {
         }
         self.check()?;
         let command = Command::decode(entry.data)?;
+        if command.kind == Kind::Clone {
+            for (id, bytes) in &command.blobs {
+                self.note_clone(ShardId(*id), &CloneSource::decode(bytes)?);
+            }
+        }
         let (Kind::Publish, false, Some((_, bytes))) = (command.kind, command.staged, command.blobs.first())
         else {
             return Ok(false);
         };
         self.skips(&Publish::decode(bytes)?)
+    }
+
+    /// A clone takes over its source's rows in memory, including those of a skipped spill.
+    fn note_clone(&self, clone: ShardId, source: &CloneSource) {
+        let mut unspilled = self.unspilled.lock();
+        if unspilled.contains(&source.shard) {
+            unspilled.insert(clone);
+        }
     }
 
     fn skips(&self, publish: &Publish) -> Result<bool> {
@@ -109,7 +122,7 @@ mod tests {
                 deletes: vec![],
             }
         };
-        let run = |job: Option<Job>, is_archived: bool| {
+        let run = |[leader, restored]: &[Arc<Shard>; 2], job: Option<Job>, is_archived: bool| {
             let publish =
                 leader.run_job(&job.unwrap(), &layout, Timestamp::ZERO, &JobControl::default()).unwrap();
             leader.publish(&publish);
@@ -121,9 +134,20 @@ mod tests {
             }
         };
         shards.iter().for_each(|shard| shard.stage(TxnId(1), row(1)));
-        run(leader.pending_work(&layout, &[], &[], Timestamp::ZERO), false);
+        run(&shards, leader.pending_work(&layout, &[], &[], Timestamp::ZERO), false);
         shards.iter().for_each(|shard| shard.commit(Timestamp(1), row(2), Some(TxnId(1))));
-        run(leader.flush_job(), true);
+        let source = CloneSource {
+            shard: ShardId(1),
+            as_of: Timestamp(1),
+            staged: None,
+            indexes: Default::default(),
+            columns: Default::default(),
+        };
+        unarchived.note_clone(ShardId(2), &source);
+        let clones = shards.each_ref().map(|shard| shard.clone_as(ShardId(2), &source));
+        run(&shards, leader.flush_job(), true);
         assert_eq!(restored.stats().live_rows, 2);
+        run(&clones, clones[0].flush_job(), true);
+        assert_eq!(clones[1].stats().live_rows, 2);
     }
 }
