@@ -62,8 +62,14 @@ async fn apply(
     let backups = gently(&BackupProgress::of_session(0), move |_| backup_times(&listed, future)).await?;
     let is_due =
         backups.last().is_none_or(|(_, at)| *at <= ago(retention.min(BACKUP_EVERY_MAX)) || *at > future);
-    if is_due {
-        cluster.backups.back_up(place, BackupProgress::of_session(0)).await?;
+    // Expired data is deleted even if the backup fails, because a full destination accepts no backup until then.
+    let backed_up = match is_due {
+        true => cluster.backups.back_up(place, BackupProgress::of_session(0)).await.map(drop),
+        false => Ok(()),
+    };
+    // A backup that is running may rely on objects that it has found in the destination.
+    if backed_up.as_ref().is_err_and(|error| error.state() == SqlState::OBJECT_IN_USE) {
+        return backed_up;
     }
     let start = ago(retention);
     let oldest_kept = backups.into_iter().rfind(|(_, at)| *at <= start).map(|(id, _)| id);
@@ -72,7 +78,7 @@ async fn apply(
         gently(&BackupProgress::of_session(0), move |_| prune_before(&store, &store.backup(&own)?)).await?;
         *pruned_before = Some(id);
     }
-    Ok(())
+    backed_up
 }
 
 /// The id and the time of each backup. Ids only rise, so after one backup under a clock that was ahead, they show times in the
