@@ -19,7 +19,7 @@ use quiver_analyzer::bind::{Binder, Clause, RelationName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId, split_name};
 use quiver_catalog::{
-    CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database, Identity, Table,
+    CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database, Identity, Sequence, Table,
 };
 use quiver_parser::ddl::{
     ColumnConstraint, ColumnDefinition, ConstraintDefinition, ForeignKeyDefinition, SequenceOption,
@@ -349,7 +349,7 @@ impl TableMaker {
             self.column_mut(id).default = None;
             return Ok(());
         }
-        let sequence = sequence_in(expr).and_then(|name| super::names::sequence(ctx, &name));
+        let sequence = sequence_in(ctx, expr);
         let sql = match &sequence {
             Some(found) => {
                 let database = ctx.txn.database();
@@ -536,8 +536,8 @@ fn shown(expr: &ast::Expr) -> ast::Expr {
     expr
 }
 
-/// Returns the sequence's name if a default is the built-in `nextval` of a constant.
-fn sequence_in(expr: &ast::Expr) -> Option<RelationName> {
+/// Returns the sequence if a default is the built-in `nextval` of a constant.
+fn sequence_in(ctx: &StatementContext<'_>, expr: &ast::Expr) -> Option<Arc<Sequence>> {
     let ast::Expr::Function(function) = expr else { return None };
     let name: Vec<String> = function.name.0.iter().filter_map(|part| part.as_ident().map(folded)).collect();
     if name != ["nextval"] && name != ["pg_catalog", "nextval"] {
@@ -552,8 +552,13 @@ fn sequence_in(expr: &ast::Expr) -> Option<RelationName> {
         argument = operand;
     }
     let ast::Expr::Value(constant) = argument else { return None };
-    let mut parts = split_name(&constant.value.clone().into_string()?).ok()?;
-    Some(RelationName { name: cut(&parts.pop()?), schema: parts.pop() })
+    let text = constant.value.clone().into_string()?;
+    let find = |mut parts: Vec<String>| {
+        super::names::sequence(ctx, &RelationName { name: cut(&parts.pop()?), schema: parts.pop() })
+    };
+    // Released versions also find a sequence whose name lacks the quotes that it needs.
+    let unfolded = || find(text.split('.').map(|part| part.trim_matches('"').to_owned()).collect());
+    split_name(&text).ok().and_then(find).or_else(unfolded)
 }
 
 /// Sends the "…, skipping" notice of IF EXISTS or IF NOT EXISTS.
