@@ -212,7 +212,6 @@ def test_a_damaged_file_comes_back_from_another_node(three, tmp_path):
         assert connection.execute("SELECT quiver.verify_objects()").fetchone() == (1,)
         assert file.read_bytes() == intact
         damage()
-        with pytest.raises(psycopg.errors.DataCorrupted):
-            connection.execute(f"BACKUP TO '{tmp_path}/backups'")
         connection.execute(f"BACKUP TO '{tmp_path}/backups'")
+        assert file.read_bytes() == intact
     assert [copy.read_bytes() for copy in (tmp_path / "backups").rglob("*.parquet")] == [intact]

@@ -199,6 +199,20 @@ mod tests {
     }
 
     #[test]
+    fn a_transfer_repairs_a_damaged_file_and_copies_it() {
+        for damaged in [&b"rats"[..], b"r"] {
+            let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+            let [objects, theirs, archive] =
+                dirs.each_ref().map(|dir| Objects::local(dir.path(), Arc::new(RealFs)).unwrap());
+            objects.set_copies(Arc::new(Other { objects: theirs, spread: Mutex::default() }));
+            let written = [objects.put("a/b.data", b"rows").unwrap()];
+            std::fs::write(dirs[0].path().join("a/b.data"), damaged).unwrap();
+            objects.copy_to(&written, &archive, &|_| Ok(()), &|_, error| Err(error)).unwrap();
+            assert_eq!(&archive.read(&written[0]).unwrap()[..], b"rows");
+        }
+    }
+
+    #[test]
     fn what_is_written_here_is_there_and_what_is_lost_here_comes_back() {
         let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let open = |dir: &tempfile::TempDir| Objects::local(dir.path(), Arc::new(RealFs)).unwrap();

@@ -8,7 +8,7 @@ use super::local::TempFile;
 use super::remote::{RemoteStore, in_steps};
 use super::requests::{cancel, until_cancelled};
 use super::upload::{Multipart, PARTS_MAX};
-use super::{ObjectRef, Objects, Store, check_path, damaged, missing};
+use super::{CopyState, ObjectRef, Objects, Store, check_path, damaged, missing};
 use bytes::Bytes;
 use object_store::multipart::PartId;
 use parking_lot::{Condvar, Mutex};
@@ -47,13 +47,30 @@ impl Objects {
         failure: TransferFailure<'_>,
     ) -> Result<()> {
         objects.iter().try_for_each(|object| check_path(&object.path))?;
-        let failure = &|object: &ObjectRef, error: Error| {
-            // A node whose peers have the object fetches it again, so that the next attempt succeeds.
-            if error.state() == SqlState::DATA_CORRUPTED && self.has_copies() {
-                self.check_copy(object)?;
+        // A node whose peers have a damaged object fetches it again, and then copies it once more.
+        let repaired = Mutex::new(Vec::new());
+        self.copy_once(objects, target, progress, &|object, error| {
+            let is_repairable = error.state() == SqlState::DATA_CORRUPTED && self.has_copies();
+            if !is_repairable || matches!(self.check_copy(object)?, CopyState::Damaged(_)) {
+                return failure(object, error);
             }
-            failure(object, error)
-        };
+            // Several parts of one object may fail.
+            let mut repaired = repaired.lock();
+            if !repaired.contains(object) {
+                repaired.push(object.clone());
+            }
+            Ok(())
+        })?;
+        self.copy_once(&repaired.into_inner(), target, progress, failure)
+    }
+
+    fn copy_once(
+        &self,
+        objects: &[ObjectRef],
+        target: &Arc<Objects>,
+        progress: TransferProgress<'_>,
+        failure: TransferFailure<'_>,
+    ) -> Result<()> {
         if self.is_local() && target.is_local() {
             let copy =
                 |object| self.copy_file(object, target, progress).or_else(|error| failure(object, error));
@@ -111,7 +128,7 @@ impl Objects {
         target: &Arc<Objects>,
         progress: TransferProgress<'_>,
     ) -> Result<()> {
-        self.fetch_missing(object)?;
+        self.require_whole_file(object)?;
         let mut writer = target.create(&object.path)?;
         let mut crc = 0;
         for step in in_steps(0..object.bytes, STEP_BYTES) {
@@ -126,11 +143,23 @@ impl Objects {
         writer.finish().map(drop)
     }
 
+    /// Fetches the file of an object in a local store if it is missing. A truncated file fails with XX001, because the I/O error
+    /// of reading it would be retried forever.
+    fn require_whole_file(&self, object: &ObjectRef) -> Result<()> {
+        self.fetch_missing(object)?;
+        match self.size(&object.path)? {
+            bytes if bytes < object.bytes => {
+                Err(damaged(object, &format!("it has {bytes} bytes, not {}", object.bytes)))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Opens an object for a transfer. An intact copy in the cache saves the download.
     fn source(&self, object: &ObjectRef) -> Result<Source<'_>> {
         match &self.store {
             Store::Local(store) => {
-                self.fetch_missing(object)?;
+                self.require_whole_file(object)?;
                 File::open(store.file_path(&object.path)).map(Source::File).map_err(|cause| {
                     match cause.kind() {
                         std::io::ErrorKind::NotFound => missing(&object.path),

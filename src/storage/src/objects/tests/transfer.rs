@@ -66,10 +66,12 @@ fn objects_arrive_whole_between_all_kinds_of_stores() {
 
 #[test]
 fn a_damaged_object_is_not_copied() {
-    for (is_local, bytes) in [(true, 50), (false, 50), (false, 550)] {
+    for (is_local, bytes, left) in
+        [(true, 50, 50), (false, 50, 50), (false, 550, 550), (true, 50, 7), (false, 550, 7)]
+    {
         let (from, to) = (open(true), open(is_local));
         let objects = ["a/damaged", "a/intact"].map(|path| from.objects.put(path, &content(bytes)).unwrap());
-        fs::write(from.dir.path().join("a/damaged"), vec![1; bytes]).unwrap();
+        fs::write(from.dir.path().join("a/damaged"), vec![1; left]).unwrap();
         let error = copy(&from, &objects[..1], &to).unwrap_err();
         assert_eq!(error.state(), SqlState::DATA_CORRUPTED);
         assert!(error.message().contains("a/damaged"), "{error}");
