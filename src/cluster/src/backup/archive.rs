@@ -78,6 +78,15 @@ struct Cursor {
     log_bytes: u64,
 }
 
+impl Cursor {
+    /// Fails if the log no longer has the next entries to send. An archive that makes no progress would otherwise keep all
+    /// replaced objects until its destination returns, although it has to start over.
+    fn check_log(&self, raft: &RaftNode, positions: &[(GroupId, LogIndex)]) -> Result<()> {
+        let mut ends = self.unsent.as_ref().map_or(&self.ends, |(.., ends)| ends).clone();
+        read(raft, &mut ends, positions, 1).map(drop)
+    }
+}
+
 impl Backups {
     /// The lag and the counters of this node's archiver.
     pub fn archive_status(&self) -> ArchiveStatus {
@@ -268,16 +277,18 @@ impl ArchivedLog {
 
     /// Sends all entries that have been applied so far, unless the log is too far ahead of its objects.
     async fn go_on(self: &Arc<Self>, cluster: &Arc<Cluster>) -> Result<()> {
-        if self.copier.log_bytes_ahead() > LOG_AHEAD_BYTES_MAX {
-            return Ok(());
-        }
+        let is_too_far_ahead = self.copier.log_bytes_ahead() > LOG_AHEAD_BYTES_MAX;
         // Objects that are published from now on are sent in the next round.
         let next_hold = cluster.replica.objects().hold();
         let (raft, begun, log) = (cluster.replica.proposer.raft()?, Instant::now(), self.clone());
         let (now, positions) = raft.positions().await?;
         on_thread(&BackupProgress::of_session(0), move |_| {
             let mut cursor = log.cursor.lock();
-            log.send(&mut cursor, &raft, now, &positions)?;
+            if is_too_far_ahead {
+                return cursor.check_log(&raft, &positions);
+            }
+            log.send(&mut cursor, &raft, now, &positions)
+                .or_else(|error| cursor.check_log(&raft, &positions).and(Err(error)))?;
             log.monitor.note_log_archived(begun);
             log.copier.push(Batch {
                 objects: std::mem::take(&mut cursor.published),
@@ -315,7 +326,7 @@ impl ArchivedLog {
                 Some(unsent) => unsent.clone(),
                 None => {
                     let mut ends = cursor.ends.clone();
-                    let records = read(raft, &mut ends, positions)?;
+                    let records = read(raft, &mut ends, positions, PIECE_BYTES)?;
                     let sent = |bytes: u64| self.monitor.note_sent(bytes);
                     if !copy_unlogged_rows(&records, &self.source, &self.place.objects, &sent)? {
                         return Err(gap("bulk-loaded rows can no longer be archived".to_owned()));
@@ -478,7 +489,7 @@ fn can_archive_after(
         ends.keys().map(|group| (*group, raft.applied_index(*group).unwrap_or_default())).collect();
     let mut ends = ends.clone();
     loop {
-        let records = read(raft, &mut ends, &applied)?;
+        let records = read(raft, &mut ends, &applied, PIECE_BYTES)?;
         if !copy_unlogged_rows(&records, source, archive, &|_| ())? {
             return Ok(false);
         }
@@ -505,12 +516,17 @@ fn release_log(cluster: &Cluster) {
     }
 }
 
-/// Reads the next entries of all groups, and advances `ends` past them.
-fn read(raft: &RaftNode, ends: &mut Positions, positions: &[(GroupId, LogIndex)]) -> Result<Records> {
+/// Reads the next entries of all groups, up to `bytes_max` for each but at least one entry, and advances `ends` past them.
+fn read(
+    raft: &RaftNode,
+    ends: &mut Positions,
+    positions: &[(GroupId, LogIndex)],
+    bytes_max: usize,
+) -> Result<Records> {
     let mut records = Vec::new();
     for (group, through) in positions {
         let Some(end) = ends.get_mut(group) else { continue };
-        let Some(read) = raft.read_log(*group, *end, *through, PIECE_BYTES)? else {
+        let Some(read) = raft.read_log(*group, *end, *through, bytes_max)? else {
             return Err(gap(format!("the log of group {group} was already truncated past entry {end}")));
         };
         let after = std::mem::replace(end, read.last().map_or(*end, |record| record.index));
