@@ -107,3 +107,6 @@ def test_a_restore_says_that_the_log_ends_only_if_it_does(one: nodes.Cluster, tm
     one.execute(f"BACKUP TO '{place}'")
     with pytest.raises(psycopg.errors.InvalidParameterValue, match="has a gap at the requested time"):
         one.execute(f"RESTORE TABLE t FROM '{place}' TO '{after}' AS back")
+    first = min(id_ for id_, *_ in one.execute(f"SHOW BACKUPS IN '{place}'"))
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match="has a gap at the requested time"):
+        one.execute(f"RESTORE TABLE t FROM '{place}' BACKUP '{first}' TO '{after}' AS back")

@@ -54,7 +54,7 @@ pub struct OpenedBackup {
     pub at: u64,
     /// The time up to which the log after the backup is archived. It is the backup's own time if no replay was requested.
     pub archived_until: u64,
-    /// The next backup in the destination, if it was skipped because it is newer than the target time.
+    /// The next backup in the destination.
     pub(crate) next_backup: Option<String>,
 }
 
@@ -144,7 +144,10 @@ impl OpenedBackup {
         let is_missing = |(group, index, _): &(GroupId, LogIndex, ObjectRef)| {
             self.groups.get(group).is_some_and(|replayed| replayed.index() < *index)
         };
-        if next.groups.iter().any(is_missing) && self.place.chains()?.iter().any(|chain| *chain <= next.id) {
+        if until < next.at
+            && next.groups.iter().any(is_missing)
+            && self.place.chains()?.iter().any(|chain| *chain <= next.id)
+        {
             return Err(in_gap(self.archived_until, Some(next.at)));
         }
         Ok(())
@@ -339,7 +342,7 @@ fn read_ahead(
     }
 }
 
-/// Finds the requested backup in a destination. Also returns the id of the next backup, if that one is too new.
+/// Finds the requested backup in a destination. Also returns the id of the next backup, if there is one.
 fn find(
     place: &str,
     wanted: &Wanted,
@@ -378,6 +381,10 @@ fn find(
     while let Some((part, id)) = found.pop() {
         let backup = part.backup(&id)?;
         if wanted.until.is_none_or(|until| backup.at <= until) {
+            let next = match wanted.backup {
+                Some(_) => part.ids()?.into_iter().find(|other| *other > id),
+                None => next,
+            };
             return Ok((part, backup, next));
         }
         (oldest, next) = (backup.at, Some(id));

@@ -25,7 +25,7 @@ pub struct RestoreReport {
     pub at: u64,
     /// The time up to which the log after the backup is archived. It is later than `at` if later changes were left out.
     pub archived_until: u64,
-    /// The next backup in the destination, if it is newer than the target time.
+    /// The next backup in the destination.
     pub next_backup: Option<String>,
     /// The number of restored objects, and their bytes.
     pub objects: (u64, u64),
