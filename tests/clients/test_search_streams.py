@@ -363,6 +363,10 @@ def test_a_volatile_filter_beside_a_join_sees_each_row_once(db, passes, count):
     [
         "SELECT id FROM chunks ORDER BY 2 * (title <@> 't3') + (body <@> 'w3 w4'), id LIMIT 25",
         "SELECT id FROM chunks ORDER BY coalesce(title <@> 't3', 0) + 0.5 * coalesce(body <@> 'w3', 0), id LIMIT 25",
+        (
+            "SELECT id FROM chunks WHERE title IS NULL OR id % 150 = 0 "
+            "ORDER BY coalesce((title <@> 'absent') + (body <@> 'w1 w2 w3 w4 w5 w6'), 0), id LIMIT 25"
+        ),
         "SELECT id FROM chunks WHERE title <@> 't3' < -1 OR body <@> 'w3' < -2 ORDER BY id",
         "SELECT id FROM chunks WHERE -(body <@> 'w3') >= 1.5 AND doc < 300 ORDER BY id",
         "SELECT id FROM chunks WHERE title <@> 't3' < -1 OR doc = 3 ORDER BY id",

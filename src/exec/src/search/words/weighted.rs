@@ -66,7 +66,10 @@ fn add_terms(sum: &Expression, weight: f64, terms: &mut Vec<(f64, NearestOrder)>
         let [(when, then)] = case.when_then_expr() else { return None };
         let is_coalesce =
             when.downcast_ref::<IsNotNullExpr>()?.arg().eq(then) && number(case.else_expr()?)? == 0.0;
-        return add_terms(then, weight, terms).filter(|()| is_coalesce);
+        // One NULL text makes a sum of several scores zero, whereas the search would still count the row's other texts.
+        let before = terms.len();
+        add_terms(then, weight, terms)?;
+        return (is_coalesce && terms.len() == before + 1).then_some(());
     }
     let Some((op, left, right)) = operands(sum) else {
         let order = NearestOrder::of_call(sum, false).filter(|order| order.is_score() && weight > 0.0)?;
