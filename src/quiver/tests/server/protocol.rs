@@ -114,6 +114,19 @@ async fn a_portal_goes_on_where_it_was_suspended() {
 }
 
 #[tokio::test]
+async fn execute_reads_a_declared_cursor() {
+    let server = TestServer::start();
+    let mut session = session(&server).await;
+    query(&mut session, "BEGIN; DECLARE c CURSOR FOR SELECT * FROM generate_series(1, 5)").await;
+    until_ready(&mut session).await;
+    for rows in [2, 3, 2, 0] {
+        execute(&mut session, "c", rows).await;
+    }
+    session.send(b'S', b"").await;
+    assert_eq!(until_ready(&mut session).await, "DDsDDDsC(SELECT 0)C(SELECT 0)ZT");
+}
+
+#[tokio::test]
 async fn after_an_error_everything_up_to_sync_is_skipped() {
     let server = TestServer::start();
     let mut session = session(&server).await;

@@ -72,7 +72,7 @@ impl Session {
     }
 
     /// Runs a forward FETCH or MOVE in batches, so that neither side holds the whole result.
-    async fn stream_cursor(
+    pub(super) async fn stream_cursor(
         &mut self,
         conn: &mut Connection,
         portal: &mut Portal,

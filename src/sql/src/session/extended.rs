@@ -320,10 +320,27 @@ impl Session {
                 portal.state = PortalState::Done(Some(word));
                 self.complete(conn, &format!("{word} 0"), false).await
             }
-            PortalState::Done(None) | PortalState::Scroll(_) => {
+            state @ PortalState::Scroll(_) => {
+                portal.state = state;
+                Box::pin(self.execute_cursor(conn, portal, limit)).await
+            }
+            PortalState::Done(None) => {
                 Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "portal cannot be run anymore"))
             }
         }
+    }
+
+    /// Sends the next rows of a cursor that DECLARE or a routine has opened, which is a portal like any other to the client.
+    async fn execute_cursor(&mut self, conn: &mut Connection, portal: &mut Portal, limit: u64) -> Result<()> {
+        if self.transaction.failed {
+            return Err(aborted());
+        }
+        let sent = self.stream_cursor(conn, portal, &[], false, limit, false).await?;
+        if sent < limit {
+            return self.complete(conn, &format!("SELECT {sent}"), false).await;
+        }
+        backend::bare(&mut conn.output.buffer, b's');
+        Ok(())
     }
 
     async fn begin_portal(
