@@ -8,8 +8,8 @@ use super::retained::oldest_needed;
 use crate::cluster::Cluster;
 use crate::data::DataGroup;
 use crate::replica::Located;
-use quiver_base::ShardId;
-use quiver_catalog::Catalog;
+use quiver_base::{DatabaseId, ShardId};
+use quiver_catalog::{Catalog, Table};
 use quiver_storage::{Job, JobKind, Shard};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Scheduler {
         let uncommitted = cluster.recovery.uncommitted_tables();
         for group in cluster.replica.data.values() {
             for (database, table) in &uncommitted {
-                for place in written_shards(cluster, *database, group, table) {
+                for place in uncommitted_shards(cluster, *database, group, table) {
                     self.start_pending(cluster, group, place);
                 }
             }
@@ -192,6 +192,19 @@ impl Scheduler {
     }
 }
 
+/// The shards that only a running transaction's version of a table has. Jobs on its other shards must use the committed
+/// definition: a flush or a merge leaves out dropped columns, and a rollback would not bring their values back.
+fn uncommitted_shards(
+    cluster: &Cluster,
+    database: DatabaseId,
+    group: &DataGroup,
+    table: &Arc<Table>,
+) -> Vec<TableShard> {
+    let (mut places, catalog) = (written_shards(cluster, database, group, table), cluster.catalog());
+    places.retain(|place| catalog.keeper_of(place.shard.id()).is_none());
+    places
+}
+
 fn table_shard(cluster: &Cluster, catalog: &Catalog, shard: Arc<Shard>) -> Option<TableShard> {
     let (database, table) = catalog.keeper_of(shard.id())?;
     let table = &catalog.with_retained_columns(database, table);
@@ -238,6 +251,16 @@ mod tests {
 
     fn most_looks(node: &Node) -> usize {
         node.cluster.scheduler.agenda.lock().looks.iter().copied().max().unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn committed_rows_get_no_job_with_an_uncommitted_definition() {
+        let node = Node::new().await;
+        let mut table = node.table("t").await;
+        node.insert(&table, &[(1, "a")]).await.unwrap();
+        let (group, _) = node.cluster.replica.locate(table.shards[0]).unwrap();
+        Arc::make_mut(&mut table).columns[1].dropped = true;
+        assert!(super::uncommitted_shards(&node.cluster, node.database(), &group, &table).is_empty());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
