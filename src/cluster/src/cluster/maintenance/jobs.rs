@@ -4,6 +4,7 @@ mod index_builds;
 
 use super::elsewhere::run_elsewhere;
 use super::retained::oldest_needed;
+use super::schedule::table_shard;
 use super::{Maintenance, RunningJob, Scheduler};
 use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
@@ -404,12 +405,18 @@ impl Maintenance<'_> {
 
     /// Runs jobs on a shard until it needs no more.
     async fn settle(self, group: &Arc<DataGroup>, place: &TableShard) -> Result<()> {
-        let pending = |running: &[Job]| {
-            let oldest = oldest_needed(&self.cluster.replica, group, place.database);
-            place.shard.pending_work_now(&place.layout, running, oldest)
-        };
-        while self.cluster.scheduler.drive(self.cluster, group, place, pending).await? {}
-        Ok(())
+        loop {
+            // VACUUM does not lock the table. With an outdated layout, it would keep removing the files of a new index.
+            let current = table_shard(self.cluster, &self.cluster.catalog(), place.shard.clone());
+            let place = current.as_ref().unwrap_or(place);
+            let pending = |running: &[Job]| {
+                let oldest = oldest_needed(&self.cluster.replica, group, place.database);
+                place.shard.pending_work_now(&place.layout, running, oldest)
+            };
+            if !self.cluster.scheduler.drive(self.cluster, group, place, pending).await? {
+                return Ok(());
+            }
+        }
     }
 
     /// The table's shards that have been written to.

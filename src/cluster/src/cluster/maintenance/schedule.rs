@@ -205,7 +205,7 @@ fn uncommitted_shards(
     places
 }
 
-fn table_shard(cluster: &Cluster, catalog: &Catalog, shard: Arc<Shard>) -> Option<TableShard> {
+pub(super) fn table_shard(cluster: &Cluster, catalog: &Catalog, shard: Arc<Shard>) -> Option<TableShard> {
     let (database, table) = catalog.keeper_of(shard.id())?;
     let table = &catalog.with_retained_columns(database, table);
     Some(TableShard { database, table: table.id, shard, layout: cluster.layouts.of(table) })
