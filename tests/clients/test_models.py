@@ -334,6 +334,16 @@ def test_a_bad_row_does_not_block_the_others(db: Connection, mock: Provider) -> 
         waiting.until("the deleted row is not listed", lambda: not rows(db, "SELECT FROM quiver.embedding_failures"))
 
 
+def test_a_row_whose_check_cannot_be_computed_does_not_block_the_others(db: Connection, mock: Provider) -> None:
+    create_docs(db, "embed_async")
+    with db.transaction():
+        db.execute("INSERT INTO docs SELECT g, 't' || g, g FROM generate_series(1, 4) g")
+        db.execute("ALTER TABLE docs ADD CHECK (1 / (n - 3) < 5) NOT VALID")
+    until_embedded(db)
+    assert wrong_rows(db) == [3]
+    assert "division by zero" in value(db, "error FROM quiver.embedding_failures")
+
+
 def test_a_column_of_the_wrong_size_reports_it(db: Connection, mock: Provider) -> None:
     db.execute("CREATE TABLE docs (body text, v vector(3) GENERATED ALWAYS AS (embed_async('m', body)) STORED)")
     db.execute("INSERT INTO docs VALUES ('a')")

@@ -8,7 +8,7 @@ use super::{Host, RETRY_MAX, RETRY_MIN, ROUND};
 use crate::ddl::qualified_name;
 use quiver_backends::functions::usable_model;
 use quiver_backends::{Backends, EmbeddingStatus, SessionInfo};
-use quiver_base::{ColumnId, Error, Result, TableId, interruptible};
+use quiver_base::{ColumnId, Error, Result, SqlState, TableId, interruptible};
 use quiver_catalog::Access;
 use quiver_functions::quote_ident;
 use quiver_models::{Definition, Embedding, Purpose};
@@ -254,7 +254,7 @@ impl Worker {
             match plan.store(session, part).await {
                 Ok(count) => stored += count,
                 // A row that a trigger or a constraint refuses, such as one that is NOT VALID, must not block the others.
-                Err(error) if ["23", "P0"].iter().any(|it| error.state().code().starts_with(it)) => {
+                Err(error) if is_of_one_row(&error) => {
                     session.query("ROLLBACK").await?;
                     if let [row] = part {
                         self.refuse(row.identity(), error)?;
@@ -277,6 +277,13 @@ impl Worker {
         });
         Ok(())
     }
+}
+
+/// Whether the error of a write may be due to the values of a single row. 22000 reports vectors of the wrong size, which all rows have.
+fn is_of_one_row(error: &Error) -> bool {
+    let state = error.state();
+    state != SqlState::DATA_EXCEPTION
+        && ["22", "23", "P0"].iter().any(|class| state.code().starts_with(class))
 }
 
 impl Plan {
