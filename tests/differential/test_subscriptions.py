@@ -316,6 +316,16 @@ def test_a_refused_transaction_can_be_skipped(pair: Pair, row: str) -> None:
     assert metrics.of(pair.cluster.node(1))["quiver_subscriptions_failing"] == 0
 
 
+def test_a_value_is_not_cut_to_fit_a_nested_domain(pair: Pair) -> None:
+    pair.there("CREATE TABLE codes (id int PRIMARY KEY, code text); INSERT INTO codes VALUES (1, 'abc')")
+    pair.here("""CREATE DOMAIN short AS varchar(3); CREATE DOMAIN label AS short;
+        CREATE TABLE codes (id int PRIMARY KEY, code label)""")
+    pair.subscribe(options="disable_on_error")
+    pair.there("UPDATE codes SET code = 'uvwxyz'")
+    pair.stops("too long")
+    assert pair.here("SELECT code FROM codes") == [("abc",)]
+
+
 def test_a_slot_that_is_ahead_or_lost_needs_a_copy(pair: Pair) -> None:
     pair.there(DOCS)
     pair.subscribe()

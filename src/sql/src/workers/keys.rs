@@ -18,12 +18,15 @@ pub(super) struct LocalColumn {
 
 /// Reads the columns of a table in the session's transaction, which may have added some.
 pub(super) async fn local_columns(session: &mut Outgoing, table: TableId) -> Result<Vec<LocalColumn>> {
+    // Values are cast to the type below all domains, because a cast to a domain over `varchar(n)` would cut them.
     let sql = format!(
-        "SELECT attname, pg_catalog.format_type(CASE typtype WHEN 'd' THEN typbasetype ELSE atttypid END, -1),
-                pg_catalog.format_type(atttypid, atttypmod), attgenerated <> '',
+        "WITH RECURSIVE types (number, id) AS (
+             SELECT attnum, atttypid FROM pg_catalog.pg_attribute WHERE attrelid = {0}
+             UNION ALL SELECT number, typbasetype FROM types JOIN pg_catalog.pg_type t ON t.oid = id WHERE typtype = 'd')
+         SELECT attname, pg_catalog.format_type(id, -1), pg_catalog.format_type(atttypid, atttypmod), attgenerated <> '',
                 attnum IN (SELECT pg_catalog.unnest(conkey) FROM pg_catalog.pg_constraint WHERE conrelid = {0} AND contype = 'p')
-         FROM pg_catalog.pg_attribute JOIN pg_catalog.pg_type t ON t.oid = atttypid
-         WHERE attrelid = {0} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
+         FROM pg_catalog.pg_attribute JOIN types ON number = attnum JOIN pg_catalog.pg_type t ON t.oid = id
+         WHERE attrelid = {0} AND typtype <> 'd' AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
         table.0
     );
     let column = |row: Vec<Option<String>>| {
