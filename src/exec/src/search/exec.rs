@@ -4,7 +4,7 @@ use super::cpu_time::{Moment, Pace};
 use super::index_choice::needs_custom_plan;
 use super::metrics::SearchMetrics;
 use super::output::Outputs;
-use super::pattern::under_order;
+use super::pattern::{repeats_volatile, under_order};
 use super::ranking::Ranking;
 use super::run::{Execution, Remaining, Search};
 use super::sequence::Resumption;
@@ -14,7 +14,7 @@ use super::vectors::VectorRanking;
 use crate::QueryContext;
 use crate::SearchSettings;
 use crate::context::{BATCH_ROWS, Statement, running_statement};
-use crate::expressions::columns::{Output, same, substitute};
+use crate::expressions::columns::{Output, outputs_of, same, substitute};
 use crate::operators::rounds::{Round, candidates_for};
 use crate::scan::CollectionScanExec;
 use crate::scan::partitions::{PrunedNames, Selected};
@@ -426,10 +426,13 @@ impl ExecutionPlan for SearchExec {
         projection: &ProjectionExec,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         let below = self.outputs.over_table(&self.search.source.row_schema)?;
-        let outputs = projection
-            .expr()
-            .iter()
-            .map(|output| Ok((substitute(output.expr.clone(), &below)?, output.alias.clone())))
+        let above = outputs_of(projection);
+        if repeats_volatile(&above, &below)? {
+            return Ok(None);
+        }
+        let outputs = above
+            .into_iter()
+            .map(|(expr, name)| Ok((substitute(expr, &below)?, name)))
             .collect::<Result<Vec<Output>>>()?;
         let outputs = self.search.outputs(outputs)?;
         let properties = properties(projection.properties().eq_properties.clone());

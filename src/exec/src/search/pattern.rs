@@ -123,17 +123,10 @@ impl Pipeline {
         })
     }
 
-    /// Puts a projection on top. Returns `None` if it reads a volatile output twice, which would then have two values.
+    /// Puts a projection on top. Returns `None` if it [repeats a volatile output](repeats_volatile).
     pub(super) fn projected(mut self, outputs: &[Output]) -> Result<Option<Pipeline>> {
-        let mut is_read = vec![false; self.outputs.len()];
-        for (expr, _) in outputs {
-            let repeats_volatile = expr.exists(|part| {
-                let Some(at) = part.downcast_ref::<Column>().map(Column::index) else { return Ok(false) };
-                Ok(std::mem::replace(&mut is_read[at], true) && may_vary(&self.outputs[at].0))
-            })?;
-            if repeats_volatile {
-                return Ok(None);
-            }
+        if repeats_volatile(outputs, &self.outputs)? {
+            return Ok(None);
         }
         let outputs = outputs.iter().map(|(expr, name)| Ok((self.over_table(expr.clone())?, name.clone())));
         self.outputs = outputs.collect::<Result<_>>()?;
@@ -144,6 +137,21 @@ impl Pipeline {
     pub(super) fn over_table(&self, expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
         substitute(expr, &self.outputs)
     }
+}
+
+/// Whether a projection reads a volatile output of the one below it twice. Merging the two would give that output two values.
+pub(super) fn repeats_volatile(above: &[Output], below: &[Output]) -> Result<bool> {
+    let mut is_read = vec![false; below.len()];
+    for (expr, _) in above {
+        let repeats = expr.exists(|part| {
+            let Some(at) = part.downcast_ref::<Column>().map(Column::index) else { return Ok(false) };
+            Ok(std::mem::replace(&mut is_read[at], true) && may_vary(&below[at].0))
+        })?;
+        if repeats {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// A sort key that puts nearest rows first.
