@@ -6,7 +6,7 @@ use super::tables::changes::Changes;
 
 use super::constraint::foreign_key::{Going, cascades, drop_referrers, forget};
 use super::done;
-use super::names::{index, is_missing, schema, sequence, split, table, table_of_kind, view};
+use super::names::{index, is_missing, last_part, schema, sequence, split, table, table_of_kind, view};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, visit_expressions};
 use quiver_analyzer::bind::RelationName;
@@ -31,11 +31,11 @@ pub(super) async fn drop_objects(
         drop_tables(ctx, kind, names, if_exists, cascade).await?;
         return done(&format!("DROP {}", kind.keyword()));
     }
-    for name in distinct_relations(ctx, kind, names) {
+    for name in distinct_objects(ctx, kind, names) {
         let dropped = match kind {
             ObjectKind::Index => drop_index(ctx, name, if_exists, cascade).await,
             ObjectKind::Sequence => drop_sequence(ctx, name, if_exists).await,
-            ObjectKind::Schema => drop_schema(ctx, name, if_exists, cascade).await,
+            ObjectKind::Schema => drop_schema(ctx, name, names, if_exists, cascade).await,
             ObjectKind::View => drop_view(ctx, name, if_exists).await,
             other => {
                 return Err(Error::internal(format!("DROP {} has a handler of its own", other.keyword())));
@@ -51,9 +51,9 @@ pub(super) async fn drop_objects(
     done(&format!("DROP {}", kind.keyword()))
 }
 
-/// Keeps one name for each relation. Once the relation is dropped, a second name would find another one further along the search path,
+/// Keeps one name for each object. Once a relation is dropped, a second name would find another one further along the search path,
 /// for which the statement was not authorised.
-fn distinct_relations<'a>(
+fn distinct_objects<'a>(
     ctx: &StatementContext<'_>,
     kind: ObjectKind,
     names: &'a [ObjectName],
@@ -64,6 +64,7 @@ fn distinct_relations<'a>(
             ObjectKind::Index => index(ctx, &name).map(|(table, at)| table.indexes[at].id.0),
             ObjectKind::Sequence => sequence(ctx, &name).map(|it| it.id.0),
             ObjectKind::View => view(ctx, &name).map(|it| it.id.0),
+            ObjectKind::Schema => schema(&ctx.txn.database(), &name.name).ok().map(|it| it.id),
             _ => None,
         }
     };
@@ -217,21 +218,24 @@ async fn drop_sequence(ctx: &mut StatementContext<'_>, name: &ObjectName, if_exi
         return missing(ctx, if_exists, "sequence", &name.name, SqlState::UNDEFINED_TABLE);
     };
     let database = ctx.txn.database();
-    for table in database.tables.values() {
-        let is_user = |column: &&Column| column.identity.is_some_and(|it| it.sequence == found.id);
-        let Some(column) = table.columns.iter().find(is_user) else { continue };
-        return Err(Error::new(
-            SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-            format!(
-                "cannot drop sequence {} because column {} of table {} requires it",
-                found.name, column.name, table.name
-            ),
-        )
-        .with_hint(format!("You can drop column {} of table {} instead.", column.name, table.name)));
-    }
+    database.tables.values().try_for_each(|table| refuse_identity(table, &found))?;
     let mut edits = drop_comments(ctx, found.id.0);
     edits.push(CatalogEdit::DropSequence(ctx.session.database_id, found.id));
     ctx.txn.edit(edits).await
+}
+
+/// Fails with 2BP01 if an identity column of the table needs a sequence that is to be dropped.
+fn refuse_identity(table: &Table, sequence: &Sequence) -> Result<()> {
+    let is_user = |column: &&Column| column.identity.is_some_and(|it| it.sequence == sequence.id);
+    let Some(column) = table.columns.iter().find(is_user) else { return Ok(()) };
+    Err(Error::new(
+        SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+        format!(
+            "cannot drop sequence {} because column {} of table {} requires it",
+            sequence.name, column.name, table.name
+        ),
+    )
+    .with_hint(format!("You can drop column {} of table {} instead.", column.name, table.name)))
 }
 
 pub(super) fn depends(what: &str) -> Error {
@@ -242,9 +246,11 @@ pub(super) fn depends(what: &str) -> Error {
     .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
 }
 
+/// Drops one of `all` the schemas that a statement names.
 async fn drop_schema(
     ctx: &mut StatementContext<'_>,
     name: &ObjectName,
+    all: &[ObjectName],
     if_exists: bool,
     cascade: bool,
 ) -> Result<()> {
@@ -282,6 +288,15 @@ async fn drop_schema(
         return Err(
             depends(&format!("schema {name}")).with_detail(format!("{first} depends on schema {name}"))
         );
+    }
+    // Unlike in PostgreSQL, the sequence of an identity column can have been moved out of its table's schema.
+    let schemas: HashSet<u32> =
+        all.iter().filter_map(|name| schema(&database, &last_part(name)).ok()).map(|it| it.id).collect();
+    for sequence in &sequences {
+        let owner = sequence.owned_by.and_then(|(id, _)| database.tables.get(&id));
+        if let Some(table) = owner.filter(|table| !schemas.contains(&table.schema)) {
+            refuse_identity(table, sequence)?;
+        }
     }
     let full =
         |name: &str| if found.name == "public" { name.to_owned() } else { format!("{}.{name}", found.name) };

@@ -25,6 +25,7 @@ use quiver_pg_catalog::{routine_signature, variadic_item};
 use quiver_settings::NestedSettings;
 use quiver_types::catalog::{is_determined, is_open};
 use quiver_types::{CastContext, without_modifier};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The most input parameters, as in PostgreSQL.
@@ -56,8 +57,13 @@ pub(super) async fn execute(ctx: &mut StatementContext<'_>, statement: &RoutineS
             done(&format!("ALTER {}", keyword(*kind)))
         }
         RoutineStatement::Drop { kind, routines, if_exists, .. } => {
+            // All names are resolved first, because a second name of a dropped routine could find another one.
+            let mut oids = BTreeSet::new();
             for routine in routines {
-                drop_routine(ctx, *kind, routine, *if_exists).await?;
+                oids.extend(routine_to_drop(ctx, *kind, routine, *if_exists)?);
+            }
+            for oid in oids {
+                ctx.txn.edit(vec![CatalogEdit::DropRoutine(ctx.session.database_id, oid)]).await?;
             }
             done(&format!("DROP {}", keyword(*kind)))
         }
@@ -81,17 +87,18 @@ fn require_owner(ctx: &StatementContext<'_>, routine: &Routine) -> Result<()> {
     }
 }
 
-async fn drop_routine(
+/// The oid of a routine that the current role may drop, or `None` if IF EXISTS skips it.
+fn routine_to_drop(
     ctx: &mut StatementContext<'_>,
     kind: GrantKind,
     name: &ddl::Routine,
     if_exists: bool,
-) -> Result<()> {
+) -> Result<Option<u32>> {
     let missing = [SqlState::UNDEFINED_FUNCTION, SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME];
     let found = match existing_routine(ctx, kind, name) {
         Err(error) if if_exists && missing.contains(&error.state()) => {
             skipping(ctx, error.state(), format!("{}, skipping", error.message()));
-            return Ok(());
+            return Ok(None);
         }
         found => found?,
     };
@@ -102,7 +109,7 @@ async fn drop_routine(
     if !schema.is_some_and(|it| access(ctx).has_privileges_of(it.owner)) {
         require_owner(ctx, &found)?;
     }
-    ctx.txn.edit(vec![CatalogEdit::DropRoutine(ctx.session.database_id, found.oid)]).await
+    Ok(Some(found.oid))
 }
 
 /// Another routine with the same schema, name and input types.
