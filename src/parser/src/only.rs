@@ -47,7 +47,7 @@ pub(super) fn spell_out(factor: &mut TableFactor) {
     }
 }
 
-/// The state within one pair of parentheses, or of the whole statement.
+/// The state within one pair of parentheses or brackets, or of the whole statement.
 #[derive(Clone, Copy, Default)]
 struct Level {
     /// Whether this level is a statement, in which FROM introduces tables and not a function's argument.
@@ -77,8 +77,12 @@ pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) -> Vec<Location> {
     let (mut at, mut table_next, mut is_only) = (0, false, false);
     while at < solid.len() {
         let before = at.checked_sub(1);
-        if word(at, "only") && !any(before, &["row", "rows", "read", "as"]) && (table_next || is_name(at + 1))
-        {
+        // After a period or AS, a keyword is a name.
+        if (is(at, &Token::Period) || word(at, "as")) && is_name(at + 1) {
+            (at, table_next) = (at + 2, false);
+            continue;
+        }
+        if word(at, "only") && !any(before, &["row", "rows", "read"]) && (table_next || is_name(at + 1)) {
             taken.push(at);
             let name = solid.get(at + 1 + usize::from(is(at + 1, &Token::LParen)));
             names.extend(name.map(|name| tokens[*name].span.start));
@@ -110,17 +114,20 @@ pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) -> Vec<Location> {
             let is_statement = any(Some(at + 1), &begins);
             levels.push(Level { is_statement, in_list: table_next && !is_statement });
             table_next &= !is_statement;
-        } else if is(at, &Token::RParen) {
+        } else if is(at, &Token::LBracket) {
+            levels.push(Level::default());
+            table_next = false;
+        } else if is(at, &Token::RParen) || is(at, &Token::RBracket) {
             levels.pop();
             table_next = false;
         } else if is(at, &Token::Comma) {
             table_next = level.in_list;
-        } else if any(Some(at), &["from", "join", "update", "table", "truncate"]) {
+        } else if any(Some(at), &["from", "join", "update", "table"]) {
             let is_comparison =
                 word(at, "from") && any(before, &["distinct"]) && any(at.checked_sub(2), &["is", "not"]);
             let is_action = word(at, "update") && any(before, &["for", "do", "on", "key"]);
             table_next = (level.is_statement || word(at, "join")) && !is_comparison && !is_action;
-            level.in_list = table_next && (level.in_list || any(Some(at), &["from", "truncate"]));
+            level.in_list = table_next && (level.in_list || word(at, "from"));
         } else {
             let ends = [
                 "select",
