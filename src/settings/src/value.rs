@@ -120,10 +120,9 @@ impl Unit {
 
 fn int(name: &str, value: &str, min: i64, max: i64, unit: Unit) -> Result<String> {
     let trimmed = value.trim();
-    let end =
-        trimmed.find(|c: char| !c.is_ascii_digit() && !matches!(c, '.' | '+' | '-')).unwrap_or(trimmed.len());
-    let (number, suffix) = (trimmed[..end].parse::<f64>(), trimmed[end..].trim());
-    let number = number.map_err(|_| refused(name, value))?;
+    // The unit is found from the end, because an exponent has a letter too.
+    let (number, suffix) = trimmed.split_at(trimmed.trim_end_matches(char::is_alphabetic).len());
+    let number = number.trim_end().parse::<f64>().map_err(|_| refused(name, value))?;
     let factor = match suffix {
         "" => 1.0,
         _ => match unit.suffixes().iter().find(|(_, known)| *known == suffix) {

@@ -164,6 +164,10 @@ impl Session {
                     let value = if read_only { "on" } else { "off" };
                     self.settings.set("default_transaction_read_only", value, SetScope::Session)?;
                 }
+                if let Some(deferrable) = modes.deferrable {
+                    let value = if deferrable { "on" } else { "off" };
+                    self.settings.set("default_transaction_deferrable", value, SetScope::Session)?;
+                }
                 "SET"
             }
             SessionCommand::Set { name, value, scope } => {
