@@ -10,6 +10,14 @@ use quiver_wire::notice::{Notice, Severity};
 use std::collections::HashMap;
 use std::sync::Arc;
 
+/// The conditions whose name stands for two SQLSTATEs, each with the one that RAISE does not use. A handler catches both.
+const SECOND_CODES: [(&str, &str); 4] = [
+    ("modifying_sql_data_not_permitted", "38002"),
+    ("null_value_not_allowed", "39004"),
+    ("prohibited_sql_statement_attempted", "38003"),
+    ("reading_sql_data_not_permitted", "38004"),
+];
+
 /// The state that a SQLSTATE or the name of a condition stands for.
 pub(super) fn state_of(condition: &str) -> Result<SqlState> {
     SqlState::of_code(condition).or_else(|| SqlState::of_condition(condition)).ok_or_else(|| {
@@ -29,6 +37,7 @@ pub(super) fn is_caught(conditions: &[String], error: &Error) -> Result<bool> {
     for condition in conditions {
         let is_meant = match condition.as_str() {
             "others" => !matches!(state, SqlState::QUERY_CANCELED | SqlState::ASSERT_FAILURE),
+            name if SECOND_CODES.iter().any(|it| it.0 == name && it.1 == state.code()) => true,
             // A code that ends in three zeros stands for its class.
             _ => state.code().starts_with(state_of(condition)?.code().trim_end_matches("000")),
         };
