@@ -130,6 +130,20 @@ fn kind_of_verb(word: &Token<'_>) -> Option<Kinds> {
     }
 }
 
+/// The names that follow the word EXECUTE in `text`, as they are looked up.
+fn executed_names(text: &str) -> impl Iterator<Item = String> {
+    let tokens = Tokens::new(text).filter(|token| token.kind != TokenKind::Comment);
+    let pairs = tokens.clone().zip(tokens.skip(1));
+    pairs.filter(|(word, _)| word.is("execute")).filter_map(|(_, name)| {
+        let name = match name.kind {
+            TokenKind::Word => name.text.to_ascii_lowercase(),
+            TokenKind::QuotedName => name.text[1..name.text.len() - 1].replace("\"\"", "\""),
+            _ => return None,
+        };
+        Some(quiver_parser::cut(&name).to_owned())
+    })
+}
+
 /// Formats a statement for the log: hides passwords, truncates it, and indents continuation lines as PostgreSQL does.
 fn shown(text: &str) -> String {
     let text = quiver_parser::string_literals::without_passwords(text);
@@ -148,7 +162,13 @@ impl Session {
 
     /// Logs `text` before it runs if `log_statement` requires that, and returns whether it was logged.
     pub(super) fn log_begun(&self, asked: RequestKind<'_>, text: &str) -> bool {
-        let is_wanted = self.logging.kinds != Kinds::None && kinds_of(text) <= self.logging.kinds;
+        let is_logged = |text: &str| kinds_of(text) <= self.logging.kinds;
+        // EXECUTE counts as the statement that it runs.
+        let runs_logged = |name: String| {
+            self.statements.prepared.lock().get(&name).is_some_and(|it| is_logged(&it.analyzed.parsed.sql))
+        };
+        let is_wanted =
+            self.logging.kinds != Kinds::None && (is_logged(text) || executed_names(text).any(runs_logged));
         if is_wanted {
             let (user, database, pid) = (&self.info.user, &self.info.database, self.info.pid);
             tracing::info!(target: TARGET, user, database, pid, "{asked}: {}", shown(text));
@@ -216,6 +236,12 @@ mod tests {
         ] {
             assert_eq!(kinds_of(text), kind, "{text}");
         }
+    }
+
+    #[test]
+    fn the_names_of_executed_statements_are_found() {
+        let text = r#"EXECUTE /* a */ Put(1); SELECT 'execute b'; EXPLAIN ANALYZE execute "C""d""#;
+        assert_eq!(executed_names(text).collect::<Vec<_>>(), ["put", "C\"d"]);
     }
 
     #[test]
