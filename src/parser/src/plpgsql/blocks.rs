@@ -123,8 +123,8 @@ impl Reader<'_> {
             }
             return Ok(None);
         }
-        let is_cursor = self.cursor.is_any(&["refcursor", "constant refcursor"]);
         let is_constant = self.cursor.take("constant");
+        let is_refcursor = self.cursor.is_any(&["refcursor", "pg_catalog . refcursor"]);
         let ty = match self.cursor.take_kind(Kind::Parameter) {
             Some(number) => {
                 self.cursor.expect("% type").map(|()| TypeReference::Of(vec![Ident::new(number)].into()))?
@@ -141,6 +141,7 @@ impl Reader<'_> {
             .resolve(self.scope, &path)
             .filter(|(_, rest)| rest.is_empty())
             .map(|(it, _)| it.slot);
+        let is_cursor = is_refcursor || like.is_some_and(|slot| self.program.cursors.contains(&slot));
         let not_null = self.cursor.take("not null");
         let default =
             self.cursor.take_any(&[":=", "=", "default"]).map(|_| self.expression(&[])).transpose()?;
