@@ -17,7 +17,13 @@ pub(super) fn in_known_words(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpa
                 open.pop();
             }
             Token::Word(_) if open.last() == Some(&true) => {
+                // These keywords follow an operand. Where an operand begins, the words are names.
+                let is_name = matches!(
+                    tokens[solid[place - 1]].token,
+                    Token::Period | Token::LParen | Token::Comma | Token::StringConcat
+                );
                 let known = match () {
+                    () if is_name => continue,
                     () if is(place, "similar") && !is(place + 1, "to") => "FROM",
                     () if is(place, "escape") => "FOR",
                     () => continue,
