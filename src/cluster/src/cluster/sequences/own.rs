@@ -24,8 +24,6 @@ struct Own {
     last: Option<i64>,
     /// Whether it is a committed temporary sequence.
     is_kept: bool,
-    /// The state of a committed temporary sequence before the open transaction altered it.
-    before: Option<(Sequence, Option<i64>)>,
     /// How to undo each edit of the open transaction, starting with the edit that made the sequence the session's own.
     undo: Vec<Undo>,
 }
@@ -36,7 +34,8 @@ enum Undo {
     Release,
     /// The edit has moved the sequence or changed its steps. The values that were taken afterwards are undone with it.
     Restore(Sequence, Option<i64>),
-    Nothing,
+    /// The edit has changed other properties, such as the name or the owner. The values that were taken afterwards stay taken.
+    Redefine(Sequence),
 }
 
 impl OwnSequences {
@@ -63,7 +62,6 @@ impl OwnSequences {
                     let mut all = self.all.lock();
                     let own = all.entry((session, key)).and_modify(|own| own.undo.push(own.restoration()));
                     let own = own.or_insert_with(|| Own::new(&restarted));
-                    own.remember();
                     (own.sequence, own.last) = (Sequence::clone(&restarted), None);
                 }
             }
@@ -91,15 +89,16 @@ impl OwnSequences {
         for key in edits.iter().filter_map(sequence_of) {
             let mut all = self.all.lock();
             let Some(own) = all.get_mut(&(session, key)) else { continue };
-            if kept.contains(&key) {
+            if kept.contains(&key) || own.is_kept {
                 match own.undo.pop() {
                     Some(Undo::Release) => drop(all.remove(&(session, key))),
                     Some(Undo::Restore(sequence, last)) => (own.sequence, own.last) = (sequence, last),
-                    Some(Undo::Nothing) | None => {}
+                    Some(Undo::Redefine(mut sequence)) => {
+                        sequence.set_position(own.sequence.position());
+                        own.sequence = sequence;
+                    }
+                    None => {}
                 }
-            } else if own.is_kept {
-                own.undo.clear();
-                own.before.take().into_iter().for_each(|before| (own.sequence, own.last) = before);
             } else {
                 all.remove(&(session, key));
             }
@@ -113,7 +112,7 @@ impl OwnSequences {
             if let CatalogEdit::DropSequence(database, id) = edit {
                 all.remove(&(session, (*database, *id)));
             } else if let Some(own) = sequence_of(edit).and_then(|key| all.get_mut(&(session, key))) {
-                (own.is_kept, own.before, own.undo) = (true, None, Vec::new());
+                (own.is_kept, own.undo) = (true, Vec::new());
             }
         }
     }
@@ -161,27 +160,20 @@ impl OwnSequences {
 
 impl Own {
     fn new(sequence: &Sequence) -> Own {
-        Own {
-            sequence: sequence.clone(),
-            last: None,
-            is_kept: false,
-            before: None,
-            undo: vec![Undo::Release],
-        }
+        Own { sequence: sequence.clone(), last: None, is_kept: false, undo: vec![Undo::Release] }
     }
 
     fn restoration(&self) -> Undo {
         Undo::Restore(self.sequence.clone(), self.last)
     }
 
-    fn remember(&mut self) {
-        self.before.get_or_insert_with(|| (self.sequence.clone(), self.last));
-    }
-
     /// Applies a new definition, under which the sequence continues from its last value.
     fn redefine(&mut self, new: &Sequence) {
-        self.remember();
-        self.undo.push(if steps(&self.sequence) == steps(new) { Undo::Nothing } else { self.restoration() });
+        let undo = match steps(&self.sequence) == steps(new) {
+            true => Undo::Redefine(self.sequence.clone()),
+            false => self.restoration(),
+        };
+        self.undo.push(undo);
         let position = match self.last {
             Some(last) => new.after(last),
             None => self.sequence.position(),

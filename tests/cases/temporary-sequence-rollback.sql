@@ -1,0 +1,28 @@
+-- A rollback takes back the values of a temporary sequence only if it undoes a restart or a change of the steps.
+CREATE TEMP TABLE t (id int);
+CREATE TEMP SEQUENCE s;
+SELECT nextval('s');
+BEGIN;
+ALTER SEQUENCE s OWNED BY t.id;
+SELECT nextval('s');
+ROLLBACK;
+SELECT nextval('s');
+BEGIN;
+ALTER SEQUENCE s RENAME TO r;
+SELECT nextval('r');
+ALTER SEQUENCE r INCREMENT 10;
+SELECT nextval('r');
+ALTER SEQUENCE r RESTART 100;
+SELECT nextval('r');
+ROLLBACK;
+SELECT nextval('s');
+BEGIN;
+ALTER SEQUENCE s RESTART 200;
+SELECT nextval('s');
+SAVEPOINT p;
+ALTER SEQUENCE s OWNED BY NONE;
+SELECT nextval('s');
+ROLLBACK TO p;
+SELECT nextval('s');
+ROLLBACK;
+SELECT nextval('s');
