@@ -11,8 +11,11 @@ use quiver_catalog::{CatalogEdit, Deferral, Table};
 #[derive(Debug, Default)]
 pub(super) struct Duplicates {
     open: Vec<Duplicate>,
-    /// The duplicates that have passed their check under a savepoint. A rollback may undo the change that corrected them.
-    passed: Vec<Duplicate>,
+    /// The duplicates that have passed their check under a savepoint, each with the position of that check. A rollback may undo
+    /// the change that corrected them.
+    passed: Vec<(usize, Duplicate)>,
+    /// Counts the deferred batches and the passed checks, so that a savepoint can tell which of them came after it.
+    position: usize,
 }
 
 #[derive(Debug)]
@@ -20,7 +23,8 @@ struct Duplicate {
     table: TableId,
     index: IndexId,
     deferral: Deferral,
-    batches: Vec<RecordBatch>,
+    /// The rows, each batch with the position at which it was written.
+    batches: Vec<(usize, RecordBatch)>,
 }
 
 impl Duplicates {
@@ -28,9 +32,24 @@ impl Duplicates {
         self.open.is_empty()
     }
 
-    /// Schedules all keys to be checked again, after a rollback to a savepoint.
-    pub(super) fn reopen(&mut self) {
-        self.open.append(&mut self.passed);
+    pub(super) fn position(&self) -> usize {
+        self.position
+    }
+
+    /// Forgets the rows that were written from a position on, and schedules the checks that have passed since then again.
+    pub(super) fn rollback_to(&mut self, position: usize) {
+        let kept = self.passed.partition_point(|(at, _)| *at < position);
+        self.open.extend(self.passed.drain(kept..).map(|(_, duplicate)| duplicate));
+        self.open.retain_mut(|duplicate| {
+            let kept = duplicate.batches.partition_point(|(at, _)| *at < position);
+            duplicate.batches.truncate(kept);
+            kept > 0
+        });
+    }
+
+    fn next_position(&mut self) -> usize {
+        self.position += 1;
+        self.position - 1
     }
 }
 
@@ -71,6 +90,7 @@ impl Txn {
         self.bookkeeping.try_grow("rows with deferred keys", batch_bytes(&rows))?;
         let deferral =
             table.indexes.iter().find(|it| it.id == index).map(|it| it.deferral).unwrap_or_default();
+        let rows = (self.duplicates.next_position(), rows);
         match self.duplicates.open.iter_mut().find(|it| it.index == index) {
             Some(known) => known.batches.push(rows),
             None => {
@@ -101,7 +121,8 @@ impl Txn {
                 self.count_keys(duplicate)?;
                 let passed = self.duplicates.open.remove(at);
                 if !self.savepoints.is_empty() {
-                    self.duplicates.passed.push(passed);
+                    let position = self.duplicates.next_position();
+                    self.duplicates.passed.push((position, passed));
                 }
             }
         }
@@ -119,7 +140,7 @@ impl Txn {
                 .map(|it| it.data_type())
                 .eq(layout.columns.iter().map(|it| it.field.data_type()))
         };
-        for rows in duplicate.batches.iter().filter(fits) {
+        for rows in duplicate.batches.iter().map(|(_, rows)| rows).filter(fits) {
             let key = KeyValues::new(&layout, def, rows)?;
             let stored =
                 table.shards.iter().map(|shard| source.find_keys(*shard, newest, &layout, def, &key.values));

@@ -15,6 +15,7 @@ pub(super) struct Mark {
     writes: usize,
     edits: usize,
     undoable: usize,
+    duplicates: usize,
     locks: LockSavepoint,
 }
 
@@ -37,7 +38,8 @@ impl Txn {
     pub fn savepoint(&mut self) -> Savepoint {
         let undoable = self.undoable.as_ref().map_or(0, |actions| actions.position());
         let (writes, edits, locks) = (self.buffer.position(), self.edits.len(), self.locks.set.savepoint());
-        self.savepoints.push(Mark { writes, edits, undoable, locks });
+        let duplicates = self.duplicates.position();
+        self.savepoints.push(Mark { writes, edits, undoable, duplicates, locks });
         Savepoint(self.savepoints.len() - 1)
     }
 
@@ -49,7 +51,7 @@ impl Txn {
         self.release_buffer_memory();
         self.own_keys.truncate(mark.writes);
         self.undo_edits(mark.edits);
-        self.duplicates.reopen();
+        self.duplicates.rollback_to(mark.duplicates);
         if let Some(actions) = &self.undoable {
             actions.truncate(mark.undoable);
         }
