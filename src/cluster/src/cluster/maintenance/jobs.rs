@@ -350,7 +350,11 @@ async fn run(
             let (cluster, group) = (cluster.clone(), group.clone());
             let after = move || {
                 shard.read_ahead(&publish);
-                shard.collect_garbage(&|| cluster.leadership.confirm_leader(&group)).map(drop)
+                // The job has taken effect. The scheduler tries to delete the garbage again, and warns if it cannot.
+                if let Err(error) = shard.collect_garbage(&|| cluster.leadership.confirm_leader(&group)) {
+                    tracing::debug!(shard = %shard.id(), %error, "a job has left its garbage behind");
+                }
+                Ok(())
             };
             blocking(after).await
         }
@@ -455,11 +459,30 @@ pub(super) fn written_shards(
 #[allow(clippy::unwrap_used)] // tests
 mod tests {
     use super::*;
+    use crate::tests::{Node, map};
     use arrow::datatypes::Schema;
     use arrow::record_batch::{RecordBatch, RecordBatchOptions};
     use quiver_base::{MemoryBudget, RowId, Timestamp};
     use quiver_storage::objects::RealFs;
     use quiver_storage::{Objects, RowBatch, ShardWrite, StorageEnv, StorageOptions};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn vacuum_succeeds_if_its_garbage_cannot_be_deleted() {
+        let node = Node::new().await;
+        let table = node.table("t").await;
+        node.insert(&table, &[(1, "a")]).await.unwrap();
+        node.cluster.maintenance().compact(node.database(), table.id, false).await.unwrap();
+        // The scan opens the file, which stays readable after a directory has taken its name.
+        assert_eq!(node.rows(&table).await, map(&[(1, "a")]));
+        let (_, shard) = node.cluster.replica.locate(table.shards[0]).unwrap();
+        let data = shard.needed_objects().into_iter().find(|path| path.ends_with(".parquet")).unwrap();
+        let file = node.dir.path().join("objects").join(data);
+        std::fs::remove_file(&file).unwrap();
+        std::fs::create_dir(&file).unwrap();
+        node.insert(&table, &[(2, "b")]).await.unwrap();
+        node.cluster.maintenance().compact(node.database(), table.id, true).await.unwrap();
+        assert_eq!(node.rows(&table).await, map(&[(1, "a"), (2, "b")]));
+    }
 
     #[test]
     fn work_that_a_statement_waits_for_does_not_yield() {
