@@ -1,6 +1,7 @@
 //! Resolves the functions and operators of the extension `hstore`, which PostgreSQL's fixed catalog does not list.
 
 use super::extensions::{argument_types, is_installed, split_schema};
+use super::populate::with_checks;
 use super::resolve::{ambiguous_function, undefined_function};
 use crate::bind::build::call;
 use crate::bind::types::typing::Typing;
@@ -88,5 +89,6 @@ fn populated(args: &[Expr], typing: &Typing<'_>) -> Result<Expr> {
         return Err(Error::new(SqlState::DATATYPE_MISMATCH, "first argument must be a rowtype"));
     };
     let values = typing.cast(typing.settle(args[1].clone()), &SqlType::Hstore)?;
-    Ok(call(hstore_rows::populate(&row, typing.style), vec![args[0].clone(), values]))
+    let function = hstore_rows::populate(&row, typing.style);
+    with_checks(function, vec![args[0].clone(), values], &SqlType::Record(row), typing)
 }
