@@ -108,6 +108,19 @@ impl WriteTarget {
         !self.levels.is_empty()
     }
 
+    /// Forgets the columns that only the queries of the views read. As in PostgreSQL, the relations below a view need SELECT, and
+    /// apply its policies, only if the statement reads a column of the view.
+    pub(super) fn forget_reads_of_views(&self) {
+        let requirements = &self.binder.reads.requirements;
+        if let Some((named, below)) = self.levels.split_first()
+            && requirements.with_use(named.used, |it| it.selected.is_none())
+        {
+            for used in below.iter().map(|level| level.used).chain([self.used]) {
+                requirements.with_use(used, |it| it.selected = None);
+            }
+        }
+    }
+
     /// The relation that the statement names, with its columns.
     pub fn named(&self) -> Arc<Table> {
         self.levels.first().map_or_else(|| self.table.clone(), |level| Arc::new(level.view.as_table()))

@@ -110,6 +110,7 @@ impl Analyzer<'_> {
         row: impl FnOnce() -> Result<Arc<DFSchema>>,
     ) -> Result<(LogicalPlan, PolicyChecks)> {
         let command = if updated.is_some() { PolicyCommand::Update } else { PolicyCommand::Delete };
+        target.forget_reads_of_views();
         let is_read = self.binder.reads.requirements.with_use(target.used, |used| {
             (used.is_deleted, used.updated) = (updated.is_none(), updated);
             used.selected.is_some()

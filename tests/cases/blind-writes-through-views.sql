@@ -1,0 +1,26 @@
+-- A write that reads no column of a view needs no SELECT on the table, and ignores its SELECT policies.
+CREATE ROLE blind_writer;
+CREATE TABLE jobs (id int, state int);
+INSERT INTO jobs VALUES (1, 0), (2, 0), (3, 0);
+CREATE VIEW late_jobs WITH (security_invoker) AS SELECT * FROM jobs WHERE id > 1;
+GRANT UPDATE, DELETE ON jobs TO blind_writer;
+GRANT ALL ON late_jobs TO blind_writer;
+SET ROLE blind_writer;
+UPDATE late_jobs SET state = 1;
+UPDATE late_jobs SET state = state + 1;
+UPDATE late_jobs SET state = 5 RETURNING late_jobs;
+DELETE FROM late_jobs WHERE id = 2;
+DELETE FROM late_jobs RETURNING *;
+RESET ROLE;
+SELECT * FROM jobs ORDER BY id;
+GRANT SELECT ON jobs TO blind_writer;
+ALTER TABLE jobs ENABLE ROW LEVEL SECURITY;
+CREATE POLICY reads ON jobs FOR SELECT USING (id = 2);
+CREATE POLICY deletes ON jobs FOR DELETE USING (true);
+SET ROLE blind_writer;
+DELETE FROM late_jobs WHERE id = 3 RETURNING id;
+DELETE FROM late_jobs;
+RESET ROLE;
+SELECT * FROM jobs ORDER BY id;
+DROP TABLE jobs CASCADE;
+DROP ROLE blind_writer;
