@@ -7,13 +7,14 @@ use crate::context::rows::Rows;
 use crate::definitions::user_routines::{language_name, mode_names};
 use crate::extension_functions;
 use crate::privileges::{Visibility, protected};
-use quiver_catalog::{ConstraintKind, Language, Privileges, Routine, RoutineVolatility, Securable};
+use quiver_catalog::{Access, ConstraintKind, Language, Privileges, Routine, RoutineVolatility, Securable};
 use quiver_types::catalog::{PG_CATALOG, fixed};
 use std::collections::HashSet;
 
 /// information_schema.routines: the built-in functions, and those of users and extensions that the role may execute.
 pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
     let database = context.database.name.as_str();
+    let access = context.access();
     for function in functions().chain(of_database(context)) {
         let (data_type, udt_schema, udt_name) = type_names(context, function.returns);
         let has_result = !function.routine.is_some_and(|it| it.is_procedure);
@@ -33,7 +34,7 @@ pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("type_udt_name", has_result.then_some(udt_name).into()),
             ("dtd_identifier", has_result.then_some("0").into()),
             ("routine_body", if function.language == "14" { "SQL" } else { "EXTERNAL" }.into()),
-            ("routine_definition", function.source.into()),
+            ("routine_definition", function.is_owned(&access).then_some(function.source).into()),
             ("external_name", (function.language == "13").then_some(function.source).into()),
             (
                 "external_language",
@@ -62,7 +63,9 @@ pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
 /// information_schema.parameters. For built-in functions it lists only the input parameters.
 pub(crate) fn parameters(context: &CatalogContext, rows: &mut Rows<'_>) {
     let database = context.database.name.as_str();
+    let access = context.access();
     for function in functions().chain(of_database(context)) {
+        let is_owned = function.is_owned(&access);
         for (position, ty) in function.arguments.iter().enumerate() {
             let (data_type, udt_schema, udt_name) = type_names(context, *ty);
             let name = function.names.get(position).filter(|name| !name.is_empty() && **name != "\"\"");
@@ -89,7 +92,7 @@ pub(crate) fn parameters(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("udt_name", udt_name.into()),
                 ("dtd_identifier", (position + 1).to_string().into()),
                 rows.if_wanted("parameter_default", || {
-                    let sql = function.routine?.parameters[position].default.as_ref()?;
+                    let sql = function.routine.filter(|_| is_owned)?.parameters[position].default.as_ref()?;
                     Some(crate::deparse::qualified::text_or(context, None, sql, str::to_owned))
                 }),
             ]);
@@ -139,6 +142,11 @@ struct Function<'a> {
 impl Function<'_> {
     fn specific_name(&self) -> String {
         format!("{}_{}", self.name, self.oid)
+    }
+
+    /// Whether the role counts as the owner, who alone sees the body and the defaults.
+    fn is_owned(&self, access: &Access) -> bool {
+        self.routine.map_or(access.is_superuser(), |it| access.has_privileges_of(it.owner))
     }
 }
 
