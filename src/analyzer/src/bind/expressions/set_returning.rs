@@ -9,8 +9,9 @@ use crate::bind::types::typing::Typing;
 use arrow::array::{Array, AsArray, ListArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::ArrowNativeType;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Unnest;
-use datafusion::logical_expr::{Expr, Volatility};
+use datafusion::logical_expr::{Expr, Volatility, lit};
 use quiver_base::{Result, SqlType};
 use quiver_functions::{Function, typed_as};
 use std::sync::Arc;
@@ -107,6 +108,28 @@ pub(in crate::bind) fn lists(
     lists.iter().enumerate().map(column).collect()
 }
 
+/// The name of the function that [`shared`] calls.
+const SHARED: &str = "shared argument";
+
+/// Marks a volatile argument of which each column of a call has a copy. The copies are replaced by one value when the call is
+/// moved into a plan node.
+fn shared(argument: Expr, columns: usize, typing: &Typing<'_>) -> Result<Expr> {
+    let ty = typing.of(&argument)?;
+    let mark = Function::new(SHARED, Volatility::Immutable, ty, |args| Ok(args.array(0).clone()));
+    Ok(call(mark, vec![argument, lit(columns as u64)]))
+}
+
+/// The argument and the number of its copies, if [`shared`] has made the expression.
+pub(in crate::bind) fn shared_argument(expr: &Expr) -> Option<(&Expr, u64)> {
+    let Expr::ScalarFunction(mark) = expr else { return None };
+    match mark.args.as_slice() {
+        [argument, Expr::Literal(ScalarValue::UInt64(Some(copies)), _)] if mark.name() == SHARED => {
+            Some((argument, *copies))
+        }
+        _ => None,
+    }
+}
+
 /// The items of an array of any dimensions, the entries of a tsvector, or the ranges of a multirange, as one list.
 fn all_items(mut array: Expr, typing: &Typing<'_>) -> Result<Expr> {
     if typing.of(&array)? == SqlType::Tsvector {
@@ -151,12 +174,17 @@ pub(in crate::bind) fn unnested(list: Expr, typing: &Typing<'_>) -> Result<Expr>
 }
 
 /// A call in an expression. Its value is a row if the function has several columns.
-pub(super) fn value(function: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+pub(super) fn value(function: &str, mut args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     if function == "unnest" && args.len() != 1 {
         return Err(no_function(function, &typing.all_of(&args)?));
     }
     if let Some(kind) = populated_kind(function) {
         return Ok(populated(kind, args, typing)?.0);
+    }
+    if let (Some((_, names @ [_, _, ..])), [argument]) = (definition(function), args.as_mut_slice())
+        && argument.is_volatile()
+    {
+        *argument = shared(std::mem::take(argument), names.len(), typing)?;
     }
     let column = |(name, list): (Option<&str>, Expr)| {
         Ok((name.unwrap_or(function).to_owned(), unnested(list, typing)?))

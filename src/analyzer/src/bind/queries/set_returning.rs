@@ -5,6 +5,7 @@ use super::windows::lift_windows;
 use crate::bind::build::{
     UniqueNames, collect, columns, computed_once, contains, position_among, project, replace,
 };
+use crate::bind::expressions::set_returning::shared_argument;
 use datafusion::common::{Column, UnnestOptions};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::functions_window::row_number::row_number_udwf;
@@ -41,6 +42,29 @@ fn row_identity() -> Expr {
     row_number_udwf().as_ref().clone().with_aliases([Properties::ROW_IDENTITY]).call(Vec::new())
 }
 
+/// Adds a column for each volatile argument that the columns of one call share, and lets its consecutive copies read that column.
+fn with_shared_arguments(
+    mut plan: LogicalPlan,
+    calls: &mut [Expr],
+    names: &mut UniqueNames,
+) -> Result<LogicalPlan> {
+    let (mut last_mark, mut value, mut copies_left) = (None, Expr::default(), 0);
+    for call in calls {
+        let mut marks = Vec::new();
+        collect(call, |part| shared_argument(part).is_some(), &mut marks);
+        let Some(mark) = marks.first() else { continue };
+        if (copies_left == 0 || last_mark.as_ref() != Some(mark))
+            && let Some((argument, copies)) = shared_argument(mark)
+        {
+            (last_mark, value, copies_left) = (Some(mark.clone()), argument.clone(), copies);
+            plan = computed_once(plan, &mut value, &names.claim("set argument"))?;
+        }
+        copies_left -= 1;
+        replace(call, |part| (part == mark).then(|| value.clone()))?;
+    }
+    Ok(plan)
+}
+
 fn lift(
     mut plan: LogicalPlan,
     exprs: &mut [Expr],
@@ -55,7 +79,9 @@ fn lift(
             return Ok(plan);
         }
         let (mut names, mut outputs, mut lists) = (UniqueNames::beside(&plan), columns(&plan), Vec::new());
-        for call in &calls {
+        let mut computed = calls.clone();
+        plan = with_shared_arguments(plan, &mut computed, &mut names)?;
+        for call in &computed {
             let Expr::Unnest(call) = call else { continue };
             let name = names.claim("set item");
             outputs.push(call.expr.as_ref().clone().alias(&name));
