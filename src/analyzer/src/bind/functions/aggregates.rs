@@ -6,14 +6,15 @@ use crate::bind::legacy::{as_released_decimal, of_released_decimal};
 use crate::bind::types::casts::is_untold;
 use crate::bind::types::keys;
 use crate::bind::types::typing::Typing;
-use arrow::datatypes::DataType;
+use arrow::array::{ArrayRef, AsArray, Float64Array};
+use arrow::datatypes::{DataType, Float64Type};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams};
-use datafusion::logical_expr::{AggregateUDF, Cast, Expr};
-use quiver_base::{Error, Result, SqlType};
+use datafusion::logical_expr::{AggregateUDF, Cast, Expr, Volatility};
+use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{
-    array_of_arrays, bit_aggregate, bytes_collected, called, is_collected, keeping_item_labels,
-    labelled_aggregate, numeric_aggregate, on_lines, typed_as,
+    Function, array_agg, array_of_arrays, bit_aggregate, bytes_collected, called, is_collected,
+    keeping_item_labels, labelled_aggregate, numeric_aggregate, on_lines, typed_as,
 };
 use quiver_parser::needs_label;
 use quiver_types::catalog::is_function;
@@ -28,6 +29,17 @@ pub(in crate::bind) fn typed(
 ) -> Result<Expr> {
     if sums_money(&func, &mut params.args, typing)? {
         return typing.cast(typed(func, params, typing)?, &SqlType::Money);
+    }
+    if let (name @ ("sum" | "avg"), [value]) = (called(func.name()), params.args.as_slice())
+        && !params.order_by.is_empty()
+        && !params.distinct
+        && let ty @ (SqlType::Float4 | SqlType::Float8) = typing.of(value)?
+    {
+        let is_mean = name == "avg";
+        let result = if is_mean { SqlType::Float8 } else { ty };
+        params.args = vec![typing.cast(value.clone(), &SqlType::Float8)?];
+        let values = typed(array_agg(), params, typing)?;
+        return typing.cast(call(sum_in_order(is_mean, &result), vec![values]), &result);
     }
     if matches!(func.name(), "bool_and" | "bool_or") {
         params.args =
@@ -78,6 +90,33 @@ pub(in crate::bind) fn typed(
         Some(ty) if typing.of(&aggregate)? != ty => call(typed_as(&ty), vec![aggregate]),
         _ if !is_function(&name) => of_released_decimal(aggregate, typing)?,
         _ => aggregate,
+    })
+}
+
+/// The sum or the mean of an array of doubles, added one by one in the precision of `result`. The rounding depends on the order,
+/// which the ordinary aggregates do not keep.
+fn sum_in_order(is_mean: bool, result: &SqlType) -> Function {
+    let is_real = *result == SqlType::Float4;
+    let name = format!("ordered {} as {result}", if is_mean { "avg" } else { "sum" });
+    Function::new(&name, Volatility::Immutable, SqlType::Float8, move |args| {
+        let total = |items: Option<ArrayRef>| -> Result<Option<f64>> {
+            let Some(items) = items else { return Ok(None) };
+            // Only a sum keeps the sign of a negative zero.
+            let (mut sum, mut count) = (if is_mean { 0.0_f64 } else { -0.0 }, 0_u64);
+            for item in items.as_primitive::<Float64Type>().iter().flatten() {
+                let next = if is_real { f64::from(sum as f32 + item as f32) } else { sum + item };
+                if next.is_infinite() && sum.is_finite() && item.is_finite() {
+                    let message = "value out of range: overflow";
+                    return Err(Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
+                }
+                (sum, count) = (next, count + 1);
+            }
+            Ok((count > 0).then_some(if is_mean { sum / count as f64 } else { sum }))
+        };
+        // The optimizer passes an untyped NULL to test whether a condition rejects NULLs.
+        let lists =
+            args.array(0).as_list_opt::<i32>().ok_or_else(|| Error::internal("a sum without its values"))?;
+        Ok(Arc::new(lists.iter().map(total).collect::<Result<Float64Array>>()?))
     })
 }
 
@@ -162,7 +201,7 @@ fn collects_structures(args: &[Expr], typing: &Typing<'_>) -> Result<bool> {
     })
 }
 
-/// Whether the result of an aggregate is independent of the order of its rows.
+/// Whether the result of an aggregate is independent of the order of its rows, apart from the rounding of floats.
 fn is_any_order(name: &str) -> bool {
     matches!(
         name,
