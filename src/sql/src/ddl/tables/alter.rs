@@ -205,15 +205,18 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
             maker.add_column(ctx, definition)?;
             if let Some((id, value)) = maker.bind_generated(ctx)?.pop() {
                 let embedding = quiver_pg_catalog::embedding_of(&ctx.txn.database(), maker.column_mut(id));
-                let reads_converted = embedding.is_none()
-                    && value.column_refs().into_iter().filter_map(|it| maker.column(&it.name)).any(|input| {
+                let reads_converted =
+                    value.column_refs().into_iter().filter_map(|it| maker.column(&it.name)).any(|input| {
                         maker.conversions.iter().any(|conversion| conversion.column == input.id)
                     });
+                let is_embedding = embedding.is_some();
                 if embedding.is_none_or(|it| !it.is_async) && has_rows(ctx, &maker.table)? {
-                    maker.conversions.push(match reads_converted {
+                    let conversion = match reads_converted {
+                        true if is_embedding => Conversion::of_embedding(maker, id, value)?,
                         true => Conversion::of_new_row(&maker.table, id),
                         false => Conversion::of_new(&maker.table, id, value),
-                    });
+                    };
+                    maker.conversions.push(conversion);
                 }
                 return Ok(());
             }

@@ -12,6 +12,7 @@ use crate::ddl::sequence::retyped;
 use crate::dml::{DefaultValues, Defaults, RowChecks, row_schema};
 use crate::index_compiler::as_written;
 use arrow::array::{Array, RecordBatch};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column as ColumnName, DFSchema, ScalarValue, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, SortExpr, lit};
 use datafusion::sql::sqlparser::ast::{self, DataType, Ident, ObjectName};
@@ -66,6 +67,32 @@ impl Conversion {
     pub(in crate::ddl) fn of_new_row(table: &Table, column: ColumnId) -> Conversion {
         let placeholder = column_of(table, &table.columns[usize::from(column.0) - 1].name);
         Conversion { source: Source::NewRow, ..Conversion::of_new(table, column, placeholder) }
+    }
+
+    /// As [`Self::of_new_row`], for a column that a model fills. The rewrite's query calls the model, so the expressions of the
+    /// changed columns are repeated in its input.
+    pub(in crate::ddl) fn of_embedding(
+        maker: &TableMaker,
+        column: ColumnId,
+        value: Expr,
+    ) -> Result<Conversion> {
+        let conversion_of = |input: &ColumnName| {
+            let id = maker.column(&input.name)?.id;
+            maker.conversions.iter().find(|it| it.column == id)
+        };
+        let is_repeatable =
+            |it: &Conversion| it.source == Source::OldRow && !quiver_exec::varies_in_statement(&it.value);
+        if !value.column_refs().into_iter().filter_map(conversion_of).all(is_repeatable) {
+            return Err(Error::unsupported(
+                "embedding a column that the same statement fills with volatile values",
+            )
+            .with_hint("Add the embedding column in a separate statement."));
+        }
+        let replaced = value.transform_up(|expr| {
+            let conversion = expr.try_as_col().and_then(conversion_of);
+            Ok(conversion.map_or(Transformed::no(expr), |it| Transformed::yes(it.value.clone())))
+        });
+        Ok(Conversion::of_new(&maker.table, column, replaced.map_err(from_datafusion)?.data))
     }
 
     /// A conversion that fills a new column of the existing rows from its sequence.
