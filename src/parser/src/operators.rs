@@ -245,10 +245,18 @@ pub(super) fn prefix(parser: &mut Parser<'_>, dialect: &dyn Dialect) -> Option<P
             operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(operand) }),
         );
     }
-    // sqlparser binds `!!` tighter than `+`, and PostgreSQL like any other operator.
-    if parser.consume_token(&Token::DoubleExclamationMark) {
+    // sqlparser binds these tighter than `+`, and PostgreSQL like any other operator: `@ 2 - 5` is 3.
+    let op = match parser.peek_token_ref().token {
+        Token::AtSign => Some(UnaryOperator::PGAbs),
+        Token::Tilde => Some(UnaryOperator::BitwiseNot),
+        Token::PGSquareRoot => Some(UnaryOperator::PGSquareRoot),
+        Token::PGCubeRoot => Some(UnaryOperator::PGCubeRoot),
+        Token::DoubleExclamationMark => Some(UnaryOperator::PGPrefixFactorial),
+        _ => None,
+    };
+    if let Some(op) = op {
+        parser.advance_token();
         let operand = parser.parse_subexpr(dialect.prec_value(Precedence::PgOther));
-        let op = UnaryOperator::PGPrefixFactorial;
         return Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }));
     }
     if let Token::CustomBinaryOperator(symbol) = &parser.peek_token_ref().token
