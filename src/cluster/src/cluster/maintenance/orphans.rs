@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::proposer::Stamp;
-use crate::requests::Outcome;
+use crate::requests::{Outcome, is_outcome_unknown};
 use bytes::Bytes;
 use quiver_base::{Error, Result, ShardId, TxnId};
 use quiver_storage::Shard;
@@ -45,6 +45,10 @@ impl Scheduler {
                 );
             }
             Err(error) => {
+                // The entry may still be applied, and nothing else would then delete the shards' objects.
+                if is_outcome_unknown(&error) {
+                    self.sweep_later();
+                }
                 return tracing::warn!(
                     %error,
                     "garbage collection: could not remove the shards of dropped tables; retrying later"
