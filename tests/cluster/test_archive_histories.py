@@ -110,3 +110,23 @@ def test_a_restore_says_that_the_log_ends_only_if_it_does(one: nodes.Cluster, tm
     first = min(id_ for id_, *_ in one.execute(f"SHOW BACKUPS IN '{place}'"))
     with pytest.raises(psycopg.errors.InvalidParameterValue, match="has a gap at the requested time"):
         one.execute(f"RESTORE TABLE t FROM '{place}' BACKUP '{first}' TO '{after}' AS back")
+
+
+def test_a_named_backup_looks_past_later_ones(one: nodes.Cluster, tmp_path: pathlib.Path) -> None:
+    place = tmp_path / "archive"
+    one.start(1, "--archive", str(place))
+    one.execute("CREATE TABLE t (id int)")
+    wait_archived(one)
+    first, second = (one.execute(f"BACKUP TO '{place}'")[0][0] for _ in range(2))
+    insert(one, range(1))
+    wait_archived(one)
+    one.terminate(1)
+    one.start(1)
+    insert(one, range(1, 2))
+    in_gap = now(one)
+    one.execute(f"BACKUP TO '{place}'")
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match="has a gap at the requested time"):
+        one.execute(f"RESTORE TABLE t FROM '{place}' BACKUP '{first}' TO '{in_gap}' AS back")
+    next(place.glob(f"*/backups/{second}/backup")).write_bytes(b"damaged")
+    one.execute(f"RESTORE TABLE t FROM '{place}' BACKUP '{first}' TO 'latest' AS back")
+    assert one.execute("SELECT id FROM back") == [(0,)]

@@ -54,7 +54,7 @@ pub struct OpenedBackup {
     pub at: u64,
     /// The time up to which the log after the backup is archived. It is the backup's own time if no replay was requested.
     pub archived_until: u64,
-    /// The next backup in the destination.
+    /// The next backup in the destination. After a named backup, it is the first one that the archived log does not reach.
     pub(crate) next_backup: Option<String>,
 }
 
@@ -99,6 +99,9 @@ impl OpenedBackup {
         };
         if let Some(until) = wanted.until {
             opened.replay(until)?;
+            if wanted.backup.is_some() && until > opened.archived_until {
+                opened.next_backup = opened.first_unreached_backup()?;
+            }
             opened.refuse_gap(until)?;
         }
         opened.check()?;
@@ -141,16 +144,34 @@ impl OpenedBackup {
             return Ok(());
         };
         let next = self.place.backup(next)?;
-        let is_missing = |(group, index, _): &(GroupId, LogIndex, ObjectRef)| {
-            self.groups.get(group).is_some_and(|replayed| replayed.index() < *index)
-        };
         if until < next.at
-            && next.groups.iter().any(is_missing)
+            && self.lacks_entries_of(&next)
             && self.place.chains()?.iter().any(|chain| *chain <= next.id)
         {
             return Err(in_gap(self.archived_until, Some(next.at)));
         }
         Ok(())
+    }
+
+    /// The first later backup that the replayed log does not reach. Damaged backups are skipped, since they may be the reason why
+    /// an older one was named.
+    fn first_unreached_backup(&self) -> Result<Option<String>> {
+        for id in self.place.ids()?.into_iter().filter(|id| *id > self.backup.id) {
+            match self.place.backup(&id) {
+                Ok(later) if self.lacks_entries_of(&later) => return Ok(Some(id)),
+                Err(error) if error.state() != SqlState::DATA_CORRUPTED => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a later backup includes entries that have not been replayed.
+    fn lacks_entries_of(&self, later: &Backup) -> bool {
+        let is_missing = |(group, index, _): &(GroupId, LogIndex, ObjectRef)| {
+            self.groups.get(group).is_some_and(|replayed| replayed.index() < *index)
+        };
+        later.groups.iter().any(is_missing)
     }
 
     /// Applies the entries of these pieces that are not applied yet. Returns false if earlier entries are missing.
@@ -342,7 +363,7 @@ fn read_ahead(
     }
 }
 
-/// Finds the requested backup in a destination. Also returns the id of the next backup, if there is one.
+/// Finds the requested backup in a destination. Also returns the id of the next backup, if that one is too new.
 fn find(
     place: &str,
     wanted: &Wanted,
@@ -381,10 +402,6 @@ fn find(
     while let Some((part, id)) = found.pop() {
         let backup = part.backup(&id)?;
         if wanted.until.is_none_or(|until| backup.at <= until) {
-            let next = match wanted.backup {
-                Some(_) => part.ids()?.into_iter().find(|other| *other > id),
-                None => next,
-            };
             return Ok((part, backup, next));
         }
         (oldest, next) = (backup.at, Some(id));
