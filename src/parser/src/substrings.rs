@@ -18,10 +18,14 @@ pub(super) fn in_known_words(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpa
             }
             Token::Word(_) if open.last() == Some(&true) => {
                 // These keywords follow an operand. Where an operand begins, the words are names.
-                let is_name = matches!(
-                    tokens[solid[place - 1]].token,
-                    Token::Period | Token::LParen | Token::Comma | Token::StringConcat
-                );
+                let is_name = match &tokens[solid[place - 1]].token {
+                    Token::Period | Token::LParen | Token::Comma | Token::StringConcat => true,
+                    Token::Plus | Token::Minus | Token::Mul | Token::Div | Token::Mod => true,
+                    _ => {
+                        (is(place - 1, "from") || is(place - 1, "for"))
+                            && tokens[solid[place - 2]].token != Token::Period
+                    }
+                };
                 let known = match () {
                     () if is_name => continue,
                     () if is(place, "similar") && !is(place + 1, "to") => "FROM",
