@@ -296,7 +296,7 @@ class Faults:
 
         damage()
         with tempfile.TemporaryDirectory(prefix="quiver-damage-") as place:
-            # The first attempt may fail with XX001, and has the file fetched again.
+            # The backup replaces the damaged files from other nodes, but fails while none of those responds.
             cluster.wait_for("a backup", lambda: cluster.execute(f"BACKUP TO '{place}/backups'"))
             restore = [cluster.binary, "restore", f"{place}/backups", "--data-dir", f"{place}/data"]
             subprocess.run(restore, check=True, capture_output=True)

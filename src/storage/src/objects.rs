@@ -392,16 +392,7 @@ impl Objects {
     ///
     /// A cached file is kept as long as the returned map lives, regardless of what has been cloned out of the map.
     pub fn map(&self, object: &ObjectRef) -> Result<Arc<ObjectMap>> {
-        let map = self.map_unchecked(object)?;
-        if self.maps.is_verified(&object.path) {
-            return Ok(map);
-        }
-        let _flight = self.maps.enter(&object.path);
-        if !self.maps.is_verified(&object.path) {
-            check_mapped(object, &map.mapped())?;
-            self.maps.set_verified(&object.path);
-        }
-        Ok(map)
+        self.repairing(object, || self.map_verified(object))
     }
 
     /// [`Objects::map`] for large objects of which little may be read: a local one is checked block by block, as it is read.
@@ -412,7 +403,7 @@ impl Objects {
         if !lazily || self.maps.is_verified(&object.path) {
             return Ok(BlockMap::checked(object, self.map(object)?));
         }
-        Ok(BlockMap::unchecked(object, self.map_unchecked(object)?, blocks))
+        Ok(BlockMap::unchecked(object, self.repairing(object, || self.map_unchecked(object))?, blocks))
     }
 
     /// Maps an object; its length is right, its content checked only if it came through the cache.

@@ -213,6 +213,21 @@ mod tests {
     }
 
     #[test]
+    fn a_reader_repairs_a_damaged_file_that_it_opens() {
+        for damaged in [&b"rats"[..], b"r"] {
+            let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+            let open = |dir: &tempfile::TempDir| Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
+            let other = Arc::new(Other { objects: open(&dirs[1]), spread: Mutex::default() });
+            let object = other.objects.put("a/b.data", b"rows").unwrap();
+            std::fs::create_dir(dirs[0].path().join("a")).unwrap();
+            std::fs::write(dirs[0].path().join("a/b.data"), damaged).unwrap();
+            let objects = open(&dirs[0]);
+            objects.set_copies(other);
+            assert_eq!(&objects.map(&object).unwrap()[..], b"rows");
+        }
+    }
+
+    #[test]
     fn what_is_written_here_is_there_and_what_is_lost_here_comes_back() {
         let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let open = |dir: &tempfile::TempDir| Objects::local(dir.path(), Arc::new(RealFs)).unwrap();

@@ -2,8 +2,9 @@
 //!
 //! A query trusts a file that was verified when it was first mapped, but a disk can damage the file later.
 
-use super::{ObjectRef, Objects, Store, check_mapped};
+use super::{ObjectMap, ObjectRef, Objects, Store, check_mapped};
 use quiver_base::{Error, Result, SqlState};
+use std::sync::Arc;
 
 /// The result of checking a copy.
 #[derive(Clone, Debug)]
@@ -54,6 +55,35 @@ impl Objects {
                 Ok(CopyState::Damaged(damage))
             }
         }
+    }
+
+    /// Opens an object. If this node's file is damaged and other nodes have copies, replaces the file and opens it once more.
+    pub(super) fn repairing<T>(&self, object: &ObjectRef, open: impl Fn() -> Result<T>) -> Result<T> {
+        match open() {
+            Err(error) if self.repairs(object, &error)? => open(),
+            opened => opened,
+        }
+    }
+
+    /// Whether an error reports a damaged file, and another node's copy has now replaced that file.
+    pub(super) fn repairs(&self, object: &ObjectRef, error: &Error) -> Result<bool> {
+        Ok(error.state() == SqlState::DATA_CORRUPTED
+            && self.has_copies()
+            && !matches!(self.check_copy(object)?, CopyState::Damaged(_)))
+    }
+
+    /// Maps an object, and verifies it unless this process has done so.
+    pub(super) fn map_verified(&self, object: &ObjectRef) -> Result<Arc<ObjectMap>> {
+        let map = self.map_unchecked(object)?;
+        if self.maps.is_verified(&object.path) {
+            return Ok(map);
+        }
+        let _flight = self.maps.enter(&object.path);
+        if !self.maps.is_verified(&object.path) {
+            check_mapped(object, &map.mapped())?;
+            self.maps.set_verified(&object.path);
+        }
+        Ok(map)
     }
 
     /// Downloads an object from a remote store and checks it. Returns the damage, if there is any.

@@ -8,7 +8,7 @@ use super::local::TempFile;
 use super::remote::{RemoteStore, in_steps};
 use super::requests::{cancel, until_cancelled};
 use super::upload::{Multipart, PARTS_MAX};
-use super::{CopyState, ObjectRef, Objects, Store, check_path, damaged, missing};
+use super::{ObjectRef, Objects, Store, check_path, damaged, missing};
 use bytes::Bytes;
 use object_store::multipart::PartId;
 use parking_lot::{Condvar, Mutex};
@@ -50,8 +50,7 @@ impl Objects {
         // A node whose peers have a damaged object fetches it again, and then copies it once more.
         let repaired = Mutex::new(Vec::new());
         self.copy_once(objects, target, progress, &|object, error| {
-            let is_repairable = error.state() == SqlState::DATA_CORRUPTED && self.has_copies();
-            if !is_repairable || matches!(self.check_copy(object)?, CopyState::Damaged(_)) {
+            if !self.repairs(object, &error)? {
                 return failure(object, error);
             }
             // Several parts of one object may fail.
