@@ -128,7 +128,7 @@ fn code_lists(args: &Args<'_>) -> Result<ArrayRef> {
     let item = Arc::new(SqlType::Text.field("item", true));
     let mut lists = ListBuilder::new(StringBuilder::new()).with_field(item);
     for name in &args.text(0)? {
-        let codes = name.map(daitch_mokotoff).filter(|codes| !codes.is_empty());
+        let codes = name.map(daitch_mokotoff).transpose()?.filter(|codes| !codes.is_empty());
         lists.append_option(codes.map(|codes| codes.into_iter().map(Some)));
     }
     Ok(Arc::new(lists.finish()))

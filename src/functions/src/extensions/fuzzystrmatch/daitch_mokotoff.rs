@@ -1,5 +1,6 @@
 //! The Daitch-Mokotoff Soundex, which gives a name a code of six digits for each way to pronounce it.
 
+use quiver_base::{Result, check_interrupts};
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
@@ -57,13 +58,15 @@ struct Reading {
 }
 
 /// The codes of a name, which are none if it has no letters.
-pub(super) fn daitch_mokotoff(name: &str) -> Vec<String> {
+pub(super) fn daitch_mokotoff(name: &str) -> Result<Vec<String>> {
     let letters: Vec<char> = name.chars().filter_map(letter).collect();
     let mut spellings = spellings(&letters).peekable();
     let (mut codes, mut readings) =
         (Vec::new(), Vec::from_iter(spellings.peek().map(|_| Reading::default())));
     let mut is_first = true;
     while let Some(sounds) = spellings.next().filter(|_| !readings.is_empty()) {
+        // Letters without a sound complete no code, so a long text may be read to its end.
+        check_interrupts()?;
         let next = spellings.peek().copied().unwrap_or(&[K]);
         for reading in std::mem::take(&mut readings) {
             let fits = |sound: &&Digits| reading.expects_vowel.is_none_or(|it| it == is_vowel(sound));
@@ -85,7 +88,7 @@ pub(super) fn daitch_mokotoff(name: &str) -> Vec<String> {
         is_first = false;
     }
     readings.into_iter().for_each(|it| add_new(&mut codes, format!("{:0<CODE_LENGTH$}", it.code)));
-    codes
+    Ok(codes)
 }
 
 impl Reading {
