@@ -32,12 +32,16 @@ pub(in crate::bind) fn typed(
     }
     if let (name @ ("sum" | "avg"), [value]) = (called(func.name()), params.args.as_slice())
         && !params.order_by.is_empty()
-        && !params.distinct
         && let ty @ (SqlType::Float4 | SqlType::Float8) = typing.of(value)?
     {
         let is_mean = name == "avg";
         let result = if is_mean { SqlType::Float8 } else { ty };
-        params.args = vec![typing.cast(value.clone(), &SqlType::Float8)?];
+        let value = typing.cast(value.clone(), &SqlType::Float8)?;
+        if params.distinct {
+            // The only sort key of DISTINCT is its argument.
+            params.order_by = vec![params.order_by[0].with_expr(value.clone())];
+        }
+        params.args = vec![value];
         let values = typed(array_agg(), params, typing)?;
         return typing.cast(call(sum_in_order(is_mean, &result), vec![values]), &result);
     }
