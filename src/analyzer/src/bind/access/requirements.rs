@@ -13,6 +13,9 @@ use quiver_pg_catalog::live_columns;
 use quiver_pg_catalog::privileges::{require_function, require_sequence_value, require_system_relation};
 use std::sync::Arc;
 
+/// The position that stands for any system column. These have no privileges of their own, and need that of the whole table.
+const SYSTEM_COLUMN: usize = usize::MAX;
+
 /// The privileges and policies that a statement depends on. All binders of the statement share them.
 #[derive(Debug, Default)]
 pub struct Requirements(Mutex<Recorded>);
@@ -34,6 +37,7 @@ pub(super) struct RelationUse {
     relation: Relation,
     /// The role that needs the privileges, unless it is the current one.
     role: Option<u32>,
+    /// It may also hold [`SYSTEM_COLUMN`].
     pub(super) selected: Option<Vec<usize>>,
     pub(super) inserted: Option<Vec<usize>>,
     pub(super) updated: Option<Vec<usize>>,
@@ -106,6 +110,11 @@ impl Requirements {
         });
     }
 
+    /// Records that a system column of a relation is read.
+    pub(in crate::bind) fn select_system_column(&self, at: usize) {
+        self.select_column(at, SYSTEM_COLUMN);
+    }
+
     pub(super) fn note_policies(&self, table: &Arc<Table>, role: Option<u32>, policies: Option<Vec<usize>>) {
         self.0.lock().secured.push(SecuredTable { table: table.clone(), role, policies });
     }
@@ -138,6 +147,9 @@ impl RelationUse {
         ];
         for (positions, privilege) in by_columns {
             let Some(positions) = positions else { continue };
+            if positions.contains(&SYSTEM_COLUMN) {
+                access.require(Securable::Relation(id), privilege)?;
+            }
             // The columns that locate a row come after the table's own, and need no privilege.
             let named: Vec<ColumnId> = positions.iter().filter_map(|at| columns.get(*at).copied()).collect();
             access.require_on_columns(id, &named, privilege)?;

@@ -47,6 +47,9 @@ impl Analyzer<'_> {
             },
             _ => return None,
         };
+        if let Some(used) = relation.used {
+            self.binder.reads.requirements.select_system_column(used);
+        }
         Some(if distance == 0 {
             value
         } else {
