@@ -90,6 +90,8 @@ pub enum Change {
     Missing(Vec<ArrayRef>),
     /// Rows refer to keys that have not been looked up yet, because their constraint is deferred.
     Unchecked(Vec<ArrayRef>),
+    /// Rows have keys that are partly NULL, which their deferred MATCH FULL constraint forbids.
+    PartlyNull,
     /// Referenced keys were deleted.
     Gone(Vec<ArrayRef>),
     /// Referenced keys were deleted or changed, and rows may still refer to them.
@@ -113,6 +115,7 @@ impl Change {
             Change::Missing(keys) | Change::Unchecked(keys) | Change::Gone(keys) | Change::Left(keys) => {
                 of_keys(keys)
             }
+            Change::PartlyNull => 0,
             Change::Moved { from, to } => of_keys(from) + of_keys(to),
             Change::Written(rows) => quiver_base::batch_bytes(rows),
         }
@@ -192,6 +195,11 @@ impl PendingChecks {
         self.transaction.len()
     }
 
+    /// Whether a foreign key is checked for [partly NULL](Change::PartlyNull) keys at the end of the transaction.
+    pub fn has_partly_null(&self, referrer: Referrer) -> bool {
+        self.transaction.iter().any(|it| it.referrer == referrer && matches!(it.change, Change::PartlyNull))
+    }
+
     /// Removes the [unchecked](Change::Unchecked) keys that wait for the end of the transaction.
     pub fn take_unchecked(&mut self) -> Vec<Event> {
         let is_unchecked = |event: &Event| matches!(event.change, Change::Unchecked(_));
@@ -227,7 +235,9 @@ impl PendingChecks {
     pub fn concerns(&self, table: TableId, parent: impl Fn(&Referrer) -> Option<TableId>) -> bool {
         self.deferred_rows.iter().any(|it| it.triggered.table.id == table)
             || self.transaction.iter().any(|event| match event.change {
-                Change::Missing(_) | Change::Unchecked(_) => event.referrer.table == table,
+                Change::Missing(_) | Change::Unchecked(_) | Change::PartlyNull => {
+                    event.referrer.table == table
+                }
                 // This check goes by values, and stays right if the table is altered.
                 Change::Written(_) => false,
                 Change::Gone(_) | Change::Left(_) | Change::Moved { .. } => {

@@ -139,7 +139,10 @@ impl References {
     ) -> Result<()> {
         for own in self.own.iter().filter(|_| !self.is_routed) {
             let values = pick(new, &own.places);
-            let mut referring = own.referring(&values)?;
+            let mut referring = none_null(&values)?;
+            if own.is_partly_null(&values) && !is_replica(ctx) {
+                own.refuse_partly_null(ctx)?;
+            }
             if let Some(old) = old.filter(|_| !own.is_always_checked) {
                 let moved = differing(&pick(old, &own.places), &values)?;
                 referring = arrow::compute::and(&referring, &moved)?;
@@ -263,20 +266,26 @@ impl OwnKey {
         push(ctx, self.referrer(), Change::Missing(missing), deferred)
     }
 
-    /// Marks the rows whose key has no NULL, and so references a parent row. With MATCH FULL, any other key must be entirely
-    /// NULL.
-    fn referring(&self, values: &[ArrayRef]) -> Result<BooleanArray> {
-        let whole = none_null(values)?;
-        if self.key.match_full && whole.true_count() < whole.len() {
-            let is_mixed =
-                |row: &usize| !whole.value(*row) && values.iter().any(|array| array.is_valid(*row));
-            if (0..whole.len()).any(|row| is_mixed(&row)) {
-                return Err(self
-                    .violated()
-                    .with_detail("MATCH FULL does not allow mixing of null and nonnull key values."));
-            }
+    /// Whether one of the keys violates MATCH FULL, which requires that all of its columns are NULL, or none.
+    fn is_partly_null(&self, keys: &[ArrayRef]) -> bool {
+        let (true, [first, others @ ..]) = (self.key.match_full, keys) else { return false };
+        others.iter().any(|other| (0..first.len()).any(|row| other.is_null(row) != first.is_null(row)))
+    }
+
+    /// Fails because a new key is partly NULL, or queues one check of the whole table if the constraint is deferred. That check
+    /// could not tell new rows from the old ones that a NOT VALID constraint tolerates.
+    fn refuse_partly_null(&self, ctx: &mut StatementContext<'_>) -> Result<()> {
+        if !self.key.validated || !ctx.pending.is_deferred(self.constraint.id, &self.key) {
+            return Err(self.partly_null());
         }
-        Ok(whole)
+        match ctx.pending.has_partly_null(self.referrer()) {
+            true => Ok(()),
+            false => push(ctx, self.referrer(), Change::PartlyNull, true),
+        }
+    }
+
+    fn partly_null(&self) -> Error {
+        self.violated().with_detail("MATCH FULL does not allow mixing of null and nonnull key values.")
     }
 
     /// The keys among `keys` that no row of the parent has. The others stay locked until the transaction ends.

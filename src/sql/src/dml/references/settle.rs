@@ -5,6 +5,7 @@ use super::keys::{assigned, converted, in_order, shown};
 use super::lookup::Lookup;
 use super::merging::next_merged;
 use super::referring::Referring;
+use super::validation::check_full_match;
 use super::{OwnKey, References, find, none_null, places, push, some_of};
 use crate::dml::find::{Pieces, store_for_changes};
 use crate::dml::insert::batch_of;
@@ -92,6 +93,9 @@ async fn act(ctx: &mut StatementContext<'_>, event: Event) -> Result<()> {
         (_, None) => return Ok(()),
         (Change::Missing(keys) | Change::Unchecked(keys), Some(subject)) => {
             return subject.check_missing(ctx, &keys).await;
+        }
+        (Change::PartlyNull, Some(subject)) => {
+            return Box::pin(check_full_match(ctx, &subject.table, subject.constraint.id)).await;
         }
         (Change::Left(keys), Some(subject)) => return subject.refuse_dangling(ctx, &keys).await,
         (Change::Gone(keys), Some(subject)) => (keys, None, subject.key.on_delete, subject),

@@ -1,6 +1,6 @@
 //! Checks the rows that a table has already against one of its foreign keys.
 
-use super::{OwnKey, some_of};
+use super::{OwnKey, none_null, some_of};
 use arrow::array::ArrayRef;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use futures::TryStreamExt;
@@ -40,6 +40,23 @@ pub(crate) async fn holds_for_old_rows(
     Ok(first_missing(ctx, table, &own, KeyCheck::Unlocked).await?.is_none())
 }
 
+/// Checks that no row of a table has a key that is partly NULL.
+pub(super) async fn check_full_match(
+    ctx: &StatementContext<'_>,
+    table: &Arc<Table>,
+    constraint: u32,
+) -> Result<()> {
+    let Some(own) = own_key(ctx, table, constraint)? else { return Ok(()) };
+    let binder = Binder::of_newest(ctx);
+    let mut rows = binder.start(&all_keys(&binder, table, &own)?).await?;
+    while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
+        if own.is_partly_null(batch.columns()) {
+            return Err(own.partly_null());
+        }
+    }
+    Ok(())
+}
+
 /// A foreign key of a table. As in PostgreSQL, DISABLE TRIGGER ALL exempts writes from it, but not DDL.
 fn own_key(ctx: &StatementContext<'_>, table: &Arc<Table>, constraint: u32) -> Result<Option<OwnKey>> {
     let found = table.foreign_keys().find(|(it, _)| it.id == constraint);
@@ -54,6 +71,22 @@ async fn first_missing(
     check: KeyCheck,
 ) -> Result<Option<Vec<ArrayRef>>> {
     let binder = Binder::of_newest(ctx);
+    let mut rows = binder.start(&all_keys(&binder, table, own)?).await?;
+    while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
+        if own.is_partly_null(batch.columns()) {
+            return Err(own.partly_null());
+        }
+        let values = some_of(batch.columns(), &none_null(batch.columns())?)?;
+        let missing = own.missing(ctx, &values, check).await?;
+        if missing.first().is_some_and(|keys| !keys.is_empty()) {
+            return Ok(Some(missing));
+        }
+    }
+    Ok(None)
+}
+
+/// Plans a scan of the columns of a foreign key.
+fn all_keys(binder: &Binder, table: &Arc<Table>, own: &OwnKey) -> Result<LogicalPlan> {
     let plan = binder.scan(table)?;
     let columns = plan.schema().columns();
     let keys = own
@@ -61,14 +94,5 @@ async fn first_missing(
         .iter()
         .zip(1..)
         .map(|(at, number)| Expr::Column(columns[*at].clone()).alias(format!("key {number}")));
-    let plan = Projection::try_new(keys.collect(), Arc::new(plan)).map_err(from_datafusion)?;
-    let mut rows = binder.start(&LogicalPlan::Projection(plan)).await?;
-    while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
-        let values = some_of(batch.columns(), &own.referring(batch.columns())?)?;
-        let missing = own.missing(ctx, &values, check).await?;
-        if missing.first().is_some_and(|keys| !keys.is_empty()) {
-            return Ok(Some(missing));
-        }
-    }
-    Ok(None)
+    Projection::try_new(keys.collect(), Arc::new(plan)).map(LogicalPlan::Projection).map_err(from_datafusion)
 }
