@@ -48,7 +48,7 @@ impl Reuse {
             }
             node.apply_expressions(|expr| {
                 expr.apply(|part| {
-                    reuse = reuse.min(Reuse::of_part(part));
+                    reuse = reuse.min(Reuse::of_part(part)).only_if(!reads_current_offset(part, node));
                     reads_input |= matches!(part, Expr::ScalarFunction(call) if Properties::of(&call.func).reads == Reads::Input);
                     Ok(if reuse == Reuse::Never {
                         TreeNodeRecursion::Stop
@@ -97,6 +97,16 @@ impl Reuse {
             }
         }
     }
+}
+
+/// Whether an expression of a node is `AT TIME ZONE` of a `timetz`, which is stored as an integer. It uses the zone's current
+/// offset, so planning could fold it into a constant that is wrong after the clocks change.
+fn reads_current_offset(expr: &Expr, node: &LogicalPlan) -> bool {
+    let Expr::ScalarFunction(call) = expr else { return false };
+    let ("timezone", [_, time]) = (call.name(), call.args.as_slice()) else { return false };
+    let is_timetz =
+        |rows: &LogicalPlan| time.get_type(rows.schema().as_ref()).is_ok_and(|it| it.is_integer());
+    is_timetz(node) || node.inputs().into_iter().any(is_timetz)
 }
 
 /// Whether a plan has a text such as `now`, which planning could convert to the time of its own statement. Any text that planning

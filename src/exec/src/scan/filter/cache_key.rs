@@ -25,7 +25,7 @@ pub(super) enum Dependence {
     Nothing,
     /// The session's settings, the current role and the date.
     Session,
-    /// The current time as well, because a text that is parsed as a time may say `now`.
+    /// The current time as well, because a text that is parsed as a time may say `now`, and the offset of a zone changes.
     Clock,
 }
 
@@ -56,7 +56,9 @@ impl Dependence {
             None => false,
         };
         let is_read = is_cast && reads_text && call.return_type().is_temporal();
-        Ok(if is_read { Dependence::Clock } else { Dependence::Session })
+        // A `timetz` is stored as an integer, and gets the current offset of its new zone.
+        let reads_offset = call.name() == "timezone" && call.return_type().is_integer();
+        Ok(if is_read || reads_offset { Dependence::Clock } else { Dependence::Session })
     }
 
     /// A fingerprint of the state that the predicate reads, or `None` if it reads none.
