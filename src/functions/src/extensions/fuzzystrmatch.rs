@@ -27,9 +27,9 @@ pub fn function(name: &str, count: usize) -> Option<(Function, Vec<SqlType>)> {
         ("levenshtein", 2 | 5) | ("levenshtein_less_equal", 3 | 6) => {
             (2, Function::new(name, Immutable, SqlType::Int4, distances))
         }
-        ("soundex" | "text_soundex", 1) => (1, coding(name, soundex)),
-        ("dmetaphone", 1) => (1, coding(name, |text| double_metaphone(text).primary)),
-        ("dmetaphone_alt", 1) => (1, coding(name, |text| double_metaphone(text).alternate)),
+        ("soundex" | "text_soundex", 1) => (1, coding(name, |text| Ok(soundex(text)))),
+        ("dmetaphone", 1) => (1, coding(name, |text| Ok(double_metaphone(text)?.primary))),
+        ("dmetaphone_alt", 1) => (1, coding(name, |text| Ok(double_metaphone(text)?.alternate))),
         ("metaphone", 2) => (1, Function::new(name, Immutable, SqlType::Text, metaphones)),
         ("daitch_mokotoff", 1) => {
             (1, Function::new(name, Immutable, SqlType::Array(Box::new(SqlType::Text)), code_lists))
@@ -100,9 +100,10 @@ fn soundex(text: &str) -> String {
 }
 
 /// The function that returns one code for each text.
-fn coding(name: &str, code: fn(&str) -> String) -> Function {
+fn coding(name: &str, code: fn(&str) -> Result<String>) -> Function {
     Function::new(name, Immutable, SqlType::Text, move |args| {
-        Ok(Arc::new(args.text(0)?.iter().map(|text| text.map(code)).collect::<StringArray>()))
+        let texts = args.text(0)?;
+        Ok(Arc::new(texts.iter().map(|text| text.map(code).transpose()).collect::<Result<StringArray>>()?))
     })
 }
 

@@ -3,6 +3,8 @@
 //! The codes end up in indexes and columns, so they must equal PostgreSQL's. The ports of Apache Commons Codec differ from it on words such
 //! as "pier" and "ichthyology".
 
+use quiver_base::{Result, check_interrupts};
+
 const CODE_LENGTH: usize = 4;
 
 #[derive(Default)]
@@ -11,13 +13,15 @@ pub(super) struct Codes {
     pub(super) alternate: String,
 }
 
-pub(super) fn double_metaphone(text: &str) -> Codes {
+pub(super) fn double_metaphone(text: &str) -> Result<Codes> {
     let word = text.to_ascii_uppercase();
     let is_slavo_germanic = word.contains(['W', 'K']) || word.contains("CZ");
     let mut place = Place { word: word.as_bytes(), at: 0, is_slavo_germanic };
     place.at = usize::from(place.has(0, "GN|KN|PN|WR|PS"));
     let mut codes = Codes::default();
     while place.at < word.len() && codes.primary.len().min(codes.alternate.len()) < CODE_LENGTH {
+        // Silent letters complete no code, so a long text may be read to its end.
+        check_interrupts()?;
         let Sound { primary, alternate, letters } = place.sound();
         codes.primary.push_str(primary);
         codes.alternate.push_str(alternate);
@@ -25,7 +29,7 @@ pub(super) fn double_metaphone(text: &str) -> Codes {
     }
     codes.primary.truncate(CODE_LENGTH);
     codes.alternate.truncate(CODE_LENGTH);
-    codes
+    Ok(codes)
 }
 
 /// The part that some letters add to each code. `X` stands for "sh", and `0` for "th".
@@ -304,5 +308,19 @@ impl Place<'_> {
         } else {
             both("S", self.with_next("Z"))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::double_metaphone;
+    use quiver_base::{SqlState, interruptible};
+    use std::sync::Arc;
+    use std::sync::atomic::AtomicBool;
+
+    #[test]
+    fn a_canceled_statement_stops_at_silent_letters() {
+        let codes = interruptible(Some(Arc::new(AtomicBool::new(true))), || double_metaphone("aaaa"));
+        assert_eq!(codes.err().map(|error| error.state()), Some(SqlState::QUERY_CANCELED));
     }
 }
