@@ -130,3 +130,29 @@ def test_a_named_backup_looks_past_later_ones(one: nodes.Cluster, tmp_path: path
     next(place.glob(f"*/backups/{second}/backup")).write_bytes(b"damaged")
     one.execute(f"RESTORE TABLE t FROM '{place}' BACKUP '{first}' TO 'latest' AS back")
     assert one.execute("SELECT id FROM back") == [(0,)]
+
+
+def test_a_restore_to_latest_warns_if_it_stops_at_a_gap(one: nodes.Cluster, tmp_path: pathlib.Path) -> None:
+    place = tmp_path / "archive"
+    one.start(1, "--archive", str(place))
+    one.execute("CREATE TABLE t (id int)")
+    wait_archived(one)
+    first = one.execute("SHOW BACKUPS")[0][0]
+
+    def warnings(name: str) -> list[str]:
+        notices: list[str] = []
+        with one.connect(1) as db:
+            db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+            db.execute(f"RESTORE TABLE t FROM '{place}' BACKUP '{first}' TO 'latest' AS {name}")
+        return notices
+
+    assert warnings("before_gap") == []
+    one.terminate(1)
+    one.start(1)
+    insert(one, range(1))
+    later = one.execute(f"BACKUP TO '{place}'")[0][0]
+    (warning,) = warnings("after_gap")
+    assert warning.startswith("changes after ") and f"restore from backup {later} " in warning
+    command = [nodes.binary(), "restore", place, "--data-dir", tmp_path / "data", "--backup", first, "--to", "latest"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=nodes.PATIENCE, check=True)
+    assert f"warning: {warning}" in done.stderr

@@ -120,7 +120,9 @@ pub(crate) async fn restore(restore: &Restore, config: &Config) -> Result<()> {
         report.objects.0,
         report.objects.1 >> 20
     );
-    if until.is_some_and(|until| until > report.archived_until && until != u64::MAX) {
+    if let Some(warning) = &report.gap_warning {
+        eprintln!("warning: {warning}");
+    } else if until.is_some_and(|until| until > report.archived_until && until != u64::MAX) {
         match report.next_backup {
             Some(next) => println!("the archive contains no later changes before backup {next}"),
             None => println!("the archive contains no later changes"),

@@ -165,7 +165,9 @@ async fn restore_table(ctx: &mut StatementContext<'_>, restore: &RestoreTable) -
     };
     let restored = match opened {
         Ok(opened) => {
-            if until.is_some_and(|until| until > opened.archived_until && until != u64::MAX) {
+            if let Some(warning) = &opened.gap_warning {
+                ctx.notices.push(Notice::warning(SqlState::WARNING, warning.clone()));
+            } else if until.is_some_and(|until| until > opened.archived_until && until != u64::MAX) {
                 let message = format!(
                     "the table is restored as of {}, because no later change before the requested time is archived",
                     show_moment(opened.archived_until)

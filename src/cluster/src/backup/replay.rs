@@ -3,7 +3,7 @@
 //! The replay uses the same state machines as a running server. Objects stay in the backup destination until they are read.
 
 use super::piece::{LogPiece, read_piece};
-use super::place::{Backup, BackupStore, show_moment};
+use super::place::{Backup, BackupStore, show_moment, time_of_id};
 use super::unarchived::Unarchived;
 use crate::Cluster;
 use crate::command::{Command, Kind};
@@ -56,6 +56,8 @@ pub struct OpenedBackup {
     pub archived_until: u64,
     /// The next backup in the destination. After a named backup, it is the first one that the archived log does not reach.
     pub(crate) next_backup: Option<String>,
+    /// A warning for the user, if the replay has stopped before the target time although the destination has later changes.
+    pub gap_warning: Option<String>,
 }
 
 impl OpenedBackup {
@@ -96,11 +98,13 @@ impl OpenedBackup {
             at,
             archived_until: at,
             next_backup,
+            gap_warning: None,
         };
         if let Some(until) = wanted.until {
             opened.replay(until)?;
             if wanted.backup.is_some() && until > opened.archived_until {
                 opened.next_backup = opened.first_unreached_backup()?;
+                opened.warn_of_later_data(until)?;
             }
             opened.refuse_gap(until)?;
         }
@@ -118,10 +122,10 @@ impl OpenedBackup {
             if until != u64::MAX {
                 return Err(in_gap(end, None));
             }
-            tracing::warn!(
-                after = show_moment(end),
-                "restore: a file of the archived log is missing, so later changes cannot be restored"
-            );
+            self.gap_warning = Some(format!(
+                "changes after {} are not restored, because a file of the archived log is missing",
+                show_moment(end)
+            ));
         }
         // The last piece is always read, because it reveals whether an earlier piece was skipped for a wrong timestamp.
         let first = first_behind(pieces, self.backup.at).min(pieces.len().saturating_sub(1));
@@ -149,6 +153,21 @@ impl OpenedBackup {
             && self.place.chains()?.iter().any(|chain| *chain <= next.id)
         {
             return Err(in_gap(self.archived_until, Some(next.at)));
+        }
+        Ok(())
+    }
+
+    /// Sets the warning if the destination continues before the target time with a backup that the replay has not reached. A new
+    /// log counts too, because its backup may have no new entries.
+    fn warn_of_later_data(&mut self, until: u64) -> Result<()> {
+        let next_log = self.place.chains()?.into_iter().find(|chain| *chain > self.backup.id);
+        let next = self.next_backup.iter().chain(&next_log).min();
+        if let Some(next) = next.filter(|id| time_of_id(id).is_some_and(|at| at <= until)) {
+            self.gap_warning = Some(format!(
+                "changes after {} are not restored, because the archived log does not continue there; to get \
+                 later changes, restore from backup {next} or a newer one",
+                show_moment(self.archived_until)
+            ));
         }
         Ok(())
     }

@@ -27,6 +27,8 @@ pub struct RestoreReport {
     pub archived_until: u64,
     /// The next backup in the destination.
     pub next_backup: Option<String>,
+    /// A warning for the user, if the destination has changes before the target time that are not restored.
+    pub gap_warning: Option<String>,
     /// The number of restored objects, and their bytes.
     pub objects: (u64, u64),
     /// The number of tables whose rows were expiring.
@@ -119,6 +121,7 @@ fn write(
         at: opened.at,
         archived_until: opened.archived_until,
         next_backup: opened.next_backup.clone(),
+        gap_warning: opened.gap_warning.clone(),
         objects: (named.len() as u64, total),
         expiring_tables,
     };
