@@ -223,6 +223,29 @@ def test_retention_deletes_what_no_kept_backup_needs(tmp_path, bucket):
         assert restored(tmp_path / backup, "--backup", backup, "--to", "latest") == state
 
 
+def test_retention_deletes_although_backups_fail(tmp_path, bucket):
+    with started(tmp_path / "data", "--archive", ARCHIVE) as node:
+        node.wait_archived()
+        newest = node.one("BACKUP")
+    bucket.refusal = lambda kind, key: 403 if kind == "PUT" and "/backups/" in key else None
+    with started(tmp_path / "data", "--archive", ARCHIVE, "--archive-retention", "1s") as node:
+        waiting.until(
+            "the older backup is deleted", lambda: [row[0] for row in node.db.execute("SHOW BACKUPS")] == [newest]
+        )
+
+
+def test_a_failed_backup_deletes_its_own_files(tmp_path, bucket):
+    with started(tmp_path / "data") as node:
+        node.db.execute(f"BACKUP TO '{ARCHIVE}'")
+        stored = bucket.stored()
+        node.insert(0, 100)
+        node.db.execute("VACUUM t")
+        bucket.refusal = lambda kind, key: 403 if kind == "PUT" and "/objects/" in key else None
+        with pytest.raises(psycopg.Error):
+            node.db.execute(f"BACKUP TO '{ARCHIVE}'")
+        assert bucket.stored() == stored
+
+
 def test_credentials_in_urls_are_neither_shown_nor_stored(tmp_path, bucket):
     urls = ["s3://bucket/a?key=hush", "s3://key:hu/sh-hush@bucket/a", "https://127.0.0.1/a?sig=hush"]
     shown = []

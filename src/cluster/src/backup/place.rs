@@ -118,7 +118,7 @@ impl BackupStore {
         BackupStore::open_with(place, cluster, disk, |name| options(&scratch.join(name)))
     }
 
-    /// Like [`BackupStore::open`], but with the archiver's limit on retries.
+    /// Like [`BackupStore::open`], but with the archiver's short limit on retries.
     pub(super) fn open_archive(
         place: &str,
         cluster: u64,
@@ -211,6 +211,17 @@ impl BackupStore {
         let (heads, others): (Vec<_>, Vec<_>) = paths.partition(|path| path.rsplit('/').next() == Some(HEAD));
         self.root.delete_all(&heads)?;
         self.root.delete_all(&others)
+    }
+
+    /// Deletes the files of a backup that has no manifest and will get none. Its objects stay for the next backup.
+    pub(super) fn delete_unfinished(&self, id: &str) -> Result<()> {
+        let directory = format!("{}/backups/{id}/", self.cluster);
+        let listed = self.root.list(directory.trim_end_matches('/'))?.into_iter().map(|object| object.path);
+        let paths: Vec<String> = listed.filter(|path| path.starts_with(&directory)).collect();
+        match paths.contains(&format!("{directory}{HEAD}")) {
+            true => Ok(()),
+            false => self.root.delete_all(&paths),
+        }
     }
 
     /// Records the objects that are not needed to restore this backup or any later point in time.

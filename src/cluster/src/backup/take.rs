@@ -3,7 +3,7 @@
 use super::Backups;
 use super::destination::{check_destination, url_of};
 use super::entry_checksum::EntryChecksum;
-use super::place::{Backup, BackupStore};
+use super::place::{Backup, BackupStore, time_of_id};
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::meta::{Version, encode_content};
@@ -156,22 +156,36 @@ impl Backups {
         let replica = status.map(|status| status.replica).unwrap_or_default();
         let (objects, raft) = (self.replica.objects(), self.replica.proposer.raft()?);
         let data: Vec<Arc<DataGroup>> = self.replica.data.values().cloned().collect();
+        let (at_place, scratch, disk) =
+            (url.clone(), self.scratch_dir().join("unfinished"), self.replica.disk.clone());
+        // The destination may be the cause of the failure, so these requests are not retried for long.
+        let delete_unfinished = move |id: &str| {
+            BackupStore::open_archive(&at_place, cluster, &scratch, &disk)?.delete_unfinished(id)
+        };
         let taken = gently(&progress, move |progress| {
             let last_entry =
                 |it: &FrozenGroup| EntryChecksum::read(&raft, it.group(), it.index()).transpose();
             let last_entries = frozen.iter().filter_map(last_entry).collect::<Result<_>>()?;
             drop(raft);
             let id = place.new_id(at)?;
-            let groups = put_groups(&place, &id, frozen)?;
+            // Nothing is deleted after a failure of `finish`, because the manifest may arrive all the same.
+            let clean_up = |_: &Error| {
+                // An id that does not show this backup's time may also be that of the next attempt.
+                if time_of_id(&id) == Some(at - at % 1_000)
+                    && let Err(error) = until_cancelled(None, || delete_unfinished(&id))
+                {
+                    tracing::debug!(%error, "the files of a failed backup stay in its destination");
+                }
+            };
+            let groups = put_groups(&place, &id, frozen).inspect_err(clean_up)?;
             let named: Vec<ObjectRef> = groups.iter().flat_map(|group| group.objects.clone()).collect();
             hold.narrow(named.iter().map(|object| object.path.clone()));
-            let new_bytes = copy_new(&objects, &place, &named, &there, progress, &data)?;
+            let new_bytes =
+                copy_new(&objects, &place, &named, &there, progress, &data).inspect_err(clean_up)?;
             if has_retention {
                 let live: HashSet<&String> = named.iter().map(|object| &object.path).collect();
-                place.put_obsolete_objects(
-                    &id,
-                    there.into_keys().filter(|path| !live.contains(path)).collect(),
-                )?;
+                let obsolete = there.into_keys().filter(|path| !live.contains(path)).collect();
+                place.put_obsolete_objects(&id, obsolete).inspect_err(clean_up)?;
             }
             let backup = Backup {
                 id,
