@@ -176,6 +176,21 @@ def test_a_second_server_fences_the_first(bucket, cluster):
     assert ids(first) >= set(acknowledged)
 
 
+def test_a_stale_directory_keeps_its_log_until_the_bucket_has_been_read(bucket, cluster):
+    serve(cluster, 1, *DURABLE).execute(TABLE)
+    cluster.kill(1)
+    acknowledged = {insert(serve(cluster, 2, *DURABLE))}
+    cluster.kill(2)
+    folder = cluster.node(1).folder / "data"
+    logged = nodes.logged_bytes(folder / "raft")
+    bucket.refusal = lambda kind, key: 404 if kind == "GET" and "/recovery/checkpoints/" in key else None
+    for _ in range(2):
+        assert "does not exist" in refusal(cluster, 1, *DURABLE)
+        assert nodes.logged_bytes(folder / "raft") == logged
+    bucket.refusal = lambda _kind, _key: None
+    assert ids(serve(cluster, 1, *DURABLE)) == acknowledged
+
+
 def test_a_slow_start_waits_for_the_lease_of_a_server_that_has_overtaken_it(bucket, cluster):
     serve(cluster, 1, *DURABLE).execute(TABLE)
     cluster.terminate(1)

@@ -172,14 +172,13 @@ impl Source {
     fn rebuild(&mut self, mut listing: Listing, writer: Option<Header>) -> Result<u64> {
         let mut fence = None;
         if let Some(writer) = writer {
-            // From here on the old content must not be used, even after a crash, because the receipt would vouch for it.
-            self.directory
-                .begin_anew(writer.node, Joined { cluster: writer.cluster, replica: writer.replica })?;
             let number = listing.log.last().map_or(0, |last| last.number) + 1;
             let token = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?.prepare(number, 0)?;
             // `is_alone` tells the leader of a cluster that this is not a late fence from one of its own nodes.
             let header = Header { token, is_alone: true, is_closed: false, ..writer };
-            let (own_number, later) = self.store.fence(&listing, &header)?;
+            // Only the closing piece has the receipt's token. With that token, the fence would vouch for the old content of the
+            // directory, which stays in place until the bucket has been read.
+            let (own_number, later) = self.store.fence(&listing, &Header { token: !token, ..header })?;
             // Another server may have started between the first listing and the fence.
             let is_closed =
                 writer.is_closed && later.last_piece().is_some_and(|last| last.number + 1 == number);
@@ -189,9 +188,7 @@ impl Source {
         let (_, (last, mut groups)) = self.with_listing(listing, |listing| self.replay(listing))?;
         let ends: Ends = groups.iter().map(|(id, group)| (*id, (group.index(), Term(0)))).collect();
         let own = writer.unwrap_or(last);
-        if writer.is_none() {
-            self.directory.begin_anew(own.node, Joined { cluster: own.cluster, replica: own.replica })?;
-        }
+        self.directory.begin_anew(own.node, Joined { cluster: own.cluster, replica: own.replica })?;
         groups.values_mut().for_each(|group| group.keep_only(Peer { replica: own.replica, node: own.node }));
         let (fs, count): (Arc<dyn RaftFs>, _) = (Arc::new(DiskFs), groups.len() as u64);
         let checkpoints = FileCheckpoints::open(self.directory.checkpoints(), fs.clone())?;
