@@ -36,8 +36,8 @@ use parking_lot::{Mutex, RecursiveRwLock, RwLock};
 use quiver_base::{
     Error, IndexId, Reservation, Result, RowId, SegmentId, ShardId, Timestamp, TxnId, batch_bytes,
 };
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 /// Statistics of a shard, for views, EXPLAIN and scheduling.
@@ -71,7 +71,7 @@ pub struct Shard {
     lineage: Mutex<Lineage>,
     /// Whether a statement has read the shard in this process.
     is_read: AtomicBool,
-    /// Running jobs hold this lock shared, because no manifest lists their objects yet. Deleting unlisted objects requires it
+    /// Running jobs hold this lock shared, because no manifest lists their objects yet. Destroying the shard requires it
     /// exclusively.
     writing_objects: RecursiveRwLock<()>,
     /// Allows one garbage collection at a time.
@@ -81,13 +81,17 @@ pub struct Shard {
 }
 
 /// The state that is local to this process and not replicated. Hold its lock only briefly, because apply takes it too.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Local {
     retired: Vec<Retired>,
+    /// A token of each job, which lives until the job has failed or its result is in `unpublished`.
+    jobs: Vec<Weak<()>>,
     /// Results of jobs that wait for their publish.
     unpublished: Vec<Publish>,
     /// Whether a failed or discarded job may have left objects behind.
     to_sweep: bool,
+    /// The findings of a sweep that waits for jobs to end.
+    leftovers: Option<garbage::Leftovers>,
     /// Whether the shard has been dropped, so that no job may create objects any more.
     destroyed: bool,
 }
@@ -108,7 +112,7 @@ impl Shard {
     }
 
     fn of(id: ShardId, env: Arc<StorageEnv>, version: Version) -> Arc<Shard> {
-        let local = Local { retired: Vec::new(), unpublished: Vec::new(), to_sweep: true, destroyed: false };
+        let local = Local { to_sweep: true, ..Local::default() };
         let changing = Mutex::new(env.memory.reserve_unchecked(version.delete_bytes()));
         Arc::new(Shard {
             id,
@@ -401,6 +405,7 @@ impl Shard {
         if self.local.lock().destroyed {
             return Err(Error::internal("the shard was dropped"));
         }
+        let _token = self.register_job();
         let version = self.version();
         let as_of = oldest_read_ts.min(version.newest_ts);
         // A flush writes the inheriting rows whole, so it may drop their origins.

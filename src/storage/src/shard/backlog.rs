@@ -86,6 +86,10 @@ impl Shard {
     /// Whether [`Shard::collect_garbage`] has anything to do, now or when readers have ended.
     pub fn may_have_garbage(&self) -> bool {
         let local = self.local.lock();
-        local.to_sweep || !local.retired.is_empty()
+        // A running collection has taken its work out of `local`, and puts it back if it fails.
+        local.to_sweep
+            || local.leftovers.is_some()
+            || !local.retired.is_empty()
+            || self.collecting.is_locked()
     }
 }

@@ -1,12 +1,25 @@
 //! Deletes or evicts the objects that a shard no longer needs.
 
-use super::{Local, Shard};
+use super::Shard;
 use crate::Publish;
 use crate::version::Version;
 use crate::version::gc;
 use crate::version::gc::Retired;
 use quiver_base::{Result, Timestamp};
 use std::collections::HashSet;
+use std::sync::{Arc, Weak};
+
+/// Objects that a listing has found and that nothing referenced then. Some may belong to the `jobs` that were running, so none
+/// is deleted before those have ended. Later jobs do not matter, because no path is used twice.
+#[derive(Debug)]
+pub(super) struct Leftovers {
+    paths: Vec<String>,
+    jobs: Vec<Weak<()>>,
+}
+
+fn is_running(job: &Weak<()>) -> bool {
+    job.strong_count() > 0
+}
 
 impl Shard {
     /// Deletes the objects of a publish that came back stale or was never proposed. A failure leaves them to
@@ -31,9 +44,7 @@ impl Shard {
     /// `confirm` must fail if another node may be the leader. It is called after the candidates have been determined and before
     /// any is deleted. Any object that a new leader needs was written or released after that, so it is not among the candidates.
     pub fn collect_garbage(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
-        let collected = self.collect_retired(confirm);
-        let Some(_alone) = self.writing_objects.try_write() else { return collected };
-        Ok(collected? + self.sweep(confirm)?)
+        Ok(self.collect_retired(confirm)? + self.sweep(confirm)?)
     }
 
     /// Deletes only the objects that have left the manifest since this process started. A follower uses this if it has its own
@@ -54,6 +65,7 @@ impl Shard {
         let retired = {
             let mut local = self.local.lock();
             local.to_sweep = true;
+            local.leftovers = None;
             std::mem::take(&mut local.retired)
         };
         let named = gc::named(&self.version());
@@ -85,28 +97,59 @@ impl Shard {
         needed
     }
 
-    /// Lists the shard's objects in the store, and deletes those that nothing references. The caller must ensure that no job is
-    /// running.
+    /// Protects the objects that a job writes from sweeps, until the returned token is dropped.
+    pub(super) fn register_job(&self) -> Arc<()> {
+        let (token, mut local) = (Arc::new(()), self.local.lock());
+        local.jobs.retain(is_running);
+        local.jobs.push(Arc::downgrade(&token));
+        token
+    }
+
+    /// Deletes the shard's objects in the store that nothing references. If jobs are running, it only lists them, and a later
+    /// call deletes them.
     fn sweep(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
-        let is_due = |local: &Local| local.to_sweep && local.unpublished.is_empty();
-        if !is_due(&self.local.lock()) {
-            return Ok(0);
+        let _collecting = self.collecting.lock();
+        let swept = self.delete_leftovers(confirm).and_then(|earlier| {
+            self.find_leftovers(confirm)?;
+            Ok(earlier + self.delete_leftovers(confirm)?)
+        });
+        self.local.lock().to_sweep |= swept.is_err();
+        swept
+    }
+
+    fn find_leftovers(&self, confirm: &dyn Fn() -> Result<()>) -> Result<()> {
+        {
+            let mut local = self.local.lock();
+            if !local.to_sweep || local.leftovers.is_some() {
+                return Ok(());
+            }
+            local.to_sweep = false;
         }
         let stored = self.env.objects.list(&gc::prefix(self.id))?;
         confirm()?;
-        let named = {
+        let paths = self.unneeded(stored.into_iter().map(|object| object.path));
+        if !paths.is_empty() {
             let mut local = self.local.lock();
-            if !is_due(&local) {
-                return Ok(0);
-            }
-            local.to_sweep = false;
-            let mut named = gc::named(&self.version());
-            named.extend(local.retired.iter().flat_map(Retired::paths));
-            named
-        };
-        let swept = gc::sweep(&self.env, &stored, &named);
-        self.local.lock().to_sweep |= swept.is_err();
-        swept
+            let jobs = local.jobs.clone();
+            local.leftovers = Some(Leftovers { paths, jobs });
+        }
+        Ok(())
+    }
+
+    fn delete_leftovers(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
+        let found = self.local.lock().leftovers.take_if(|found| !found.jobs.iter().any(is_running));
+        let Some(found) = found else { return Ok(0) };
+        let paths = self.unneeded(found.paths.into_iter());
+        if paths.is_empty() {
+            return Ok(0);
+        }
+        confirm()?;
+        gc::delete(&self.env, paths)
+    }
+
+    fn unneeded(&self, paths: impl Iterator<Item = String>) -> Vec<String> {
+        let needed = self.needed_objects();
+        paths.filter(|path| !needed.contains(path)).collect()
     }
 
     /// Deletes the objects of a dropped shard that no other shard needs. Waits for running jobs, and prevents new ones from

@@ -10,10 +10,7 @@ use crate::version::{Staged, Version};
 use crate::{Publish, ShardWrite, TableLayout};
 use quiver_base::{Error, Result, SqlState, Timestamp, TxnId};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-
-/// The longest time that an upload waits for a sweep. A sweep can last as long as the object store hangs.
-const SWEEP_WAIT_MAX: Duration = Duration::from_secs(2);
+use std::time::Instant;
 
 impl Shard {
     /// Writes the rows that `txn` has staged in memory together with the inserts of `imported`. The result is an ordinary spill,
@@ -54,8 +51,6 @@ impl Shard {
         control: &JobControl,
         upload: impl FnOnce() -> Result<Publish>,
     ) -> Result<Publish> {
-        let writing = self.writing_objects.try_read_for(SWEEP_WAIT_MAX);
-        let _writing = writing.ok_or_else(|| Error::new(SqlState::IO_ERROR, "the shard is being swept"))?;
         self.arrivals.lock().note(bytes, Instant::now());
         let job = Job { kind: JobKind::Spill, shard: self.id, input: JobInput::Txn(txn) };
         self.with_job(&job, Timestamp::ZERO, control, |version, _| {

@@ -738,13 +738,41 @@ fn a_job_that_fails_leaves_the_shard_as_it_was() {
     assert_eq!(error.state().code(), "57014");
     assert!(shard.encode_state()() == before);
     let unwanted = shard.run_job(&job, &layout(), Timestamp(1), &JobControl::default()).unwrap();
-    assert_eq!(shard.collect_garbage(&|| Ok(())).unwrap(), 0, "it may be in the log");
+    shard.collect_garbage(&|| Ok(())).unwrap();
+    let is_stored = |object: &&ObjectRef| shard.env.objects.verify(object).is_ok();
+    assert!(unwanted.objects().iter().all(is_stored), "it may be in the log");
     shard.discard(&unwanted);
     shard.collect_garbage(&|| Ok(())).unwrap();
     assert!(shard.env.objects.list("shards").unwrap().is_empty());
     let publish = shard.run_job(&job, &layout(), Timestamp(1), &JobControl::default()).unwrap();
     assert_eq!(shard.publish(&publish), PublishOutcome::Done);
     assert_eq!(keys(&shard.snapshot(Timestamp(1), None)).len(), 99);
+}
+
+#[test]
+fn a_sweep_waits_only_for_the_jobs_that_ran_during_its_listing() {
+    let shard = Shard::new(ShardId(1), env());
+    shard.commit(Timestamp(1), insert(&[Row::new(1, 1)]), None);
+    let (job, control) = (shard.flush_job().unwrap(), JobControl::default());
+    let collect = || shard.collect_garbage(&|| Ok(())).unwrap();
+    shard.env.objects.put("shards/1/leftover", b"of a crash").unwrap();
+    let flush = |version: &Version, as_of| {
+        let (env, layout, parents) = (&shard.env, &layout(), Default::default());
+        let (control, sizing) = (&control, Sizing::of(env));
+        let publish =
+            Run { env, shard: shard.id, version, layout, as_of, control, parents, sizing }.run(&job);
+        assert_eq!((collect(), collect()), (0, 0), "any listed object may belong to this job");
+        publish
+    };
+    let publish = shard.with_job(&job, Timestamp(1), &control, flush).unwrap();
+    let _later_job = shard.register_job();
+    shard.env.objects.put("shards/1/unfinished", b"of the later job").unwrap();
+    assert!(shard.may_have_garbage());
+    assert_eq!(collect(), 1);
+    assert!(shard.env.objects.get("shards/1/leftover").is_err());
+    assert!(shard.env.objects.get("shards/1/unfinished").is_ok());
+    assert_eq!(shard.publish(&publish), PublishOutcome::Done);
+    shard.verify().unwrap();
 }
 
 /// A table with an index over its vectors, into which rows trickle.

@@ -3,7 +3,6 @@
 use super::Version;
 use super::sealed::Sealed;
 use crate::caches::filter_cache::FilterCache;
-use crate::objects::ObjectInfo;
 use crate::{Publish, Segment, StorageEnv};
 use quiver_base::{Result, ShardId};
 use std::collections::HashSet;
@@ -136,12 +135,6 @@ pub(crate) fn discard(env: &StorageEnv, publish: &Publish, named: &HashSet<Strin
     let paths: Vec<String> = orphans.map(|object| object.path.clone()).collect();
     let count = paths.len();
     env.objects.delete_unless_held(paths).map(|()| count)
-}
-
-/// Deletes a shard's stored objects that no manifest references. Jobs that a crash has interrupted leave such objects behind.
-pub(crate) fn sweep(env: &StorageEnv, stored: &[ObjectInfo], named: &HashSet<String>) -> Result<usize> {
-    let orphans = stored.iter().filter(|object| !named.contains(&object.path));
-    delete(env, orphans.map(|object| object.path.clone()).collect())
 }
 
 /// Deletes objects as far as that is permitted, and returns how many.
