@@ -18,7 +18,6 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_functions::equality_key;
 use quiver_parser::folded;
 use quiver_types::from_datafusion;
-use std::collections::HashSet;
 use std::sync::Arc;
 
 /// A target, and the direction and the collation in which it is sorted.
@@ -87,19 +86,21 @@ impl Analyzer<'_> {
                 collations.push(collation);
             }
         }
-        // The order must begin with exactly one key for each of these targets.
-        let mut seen = HashSet::new();
-        order.retain(|key| !on.contains(&key.target) || seen.insert(key.target));
-        if !order.iter().take(on.len()).all(|key| on.contains(&key.target)) {
+        let mut choosing = order.split_off(order.iter().take_while(|key| on.contains(&key.target)).count());
+        if !choosing.is_empty() && !on.iter().all(|target| order.iter().any(|key| key.target == *target)) {
             let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
             return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
+        // The rows are grouped by their sort keys, and that of a nondeterministic collation is equal for different texts.
         for (target, collation) in on.iter().zip(collations) {
-            if order.iter().all(|key| key.target != *target) {
+            if order.iter().all(|key| key.target != *target || key.collation.is_nondeterministic()) {
                 order.push(SortKey { collation, ..SortKey::ascending(*target) });
             }
         }
-        Ok(on.len())
+        let count = order.len();
+        choosing.retain(|key| !on.contains(&key.target));
+        order.extend(choosing);
+        Ok(count)
     }
 
     /// The ORDER BY of a set operation, which can name output columns only.
