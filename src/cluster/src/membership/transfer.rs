@@ -119,9 +119,9 @@ impl Membership {
                 }
                 Ok(())
             }
-            answer => Err(Error::new(
+            _ => Err(Error::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                format!("node {number} did not accept the drain request: {answer:?}"),
+                format!("node {number} did not accept the drain request, because it is starting or stopping"),
             )),
         }
     }
