@@ -2,7 +2,7 @@
 
 use crate::ddl::names::{row_site, type_names};
 use crate::ddl::tables::column_checks::is_system_column;
-use crate::index_compiler::{as_written, server_binder};
+use crate::index_compiler::{as_written, server_binder, without_parentheses};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::logical_expr::{Expr, Volatility};
@@ -156,9 +156,11 @@ pub(in crate::ddl) fn copy_routines(
     table: &Table,
     text: &mut IndexText,
 ) -> Result<()> {
-    let (binder, schema, expr) = (Binder::new(ctx, &[]), row(table)?, as_written(table, &text.sql)?);
-    let bind =
-        |binder: &Binder| binder.expression(&expr, &schema, Clause::IndexExpression).map(|it| it.to_string());
+    let (binder, schema, sql) = (Binder::new(ctx, &[]), row(table)?, text.sql.clone());
+    let bind = |binder: &Binder| {
+        let expr = as_written(binder, table, &sql)?;
+        binder.expression(&expr, &schema, Clause::IndexExpression).map(|it| it.to_string())
+    };
     let own = bind(&binder)?;
     if binder.reads.calls(|_| true) {
         return Err(Error::unsupported("a function in an index that is no longer IMMUTABLE"));
@@ -168,7 +170,7 @@ pub(in crate::ddl) fn copy_routines(
         return Ok(());
     }
     text.routines = Some(Box::new(copy));
-    match bind(&server_binder(Some(ctx.cluster.clone()), ctx.engine, &[text])?) {
+    match bind(&server_binder(Some(ctx.cluster.clone()), ctx.engine, table, &[text])?) {
         Ok(stored) if stored == own => Ok(()),
         _ => Err(Error::unsupported(
             "an index on a function that depends on the search path or on a user-defined type",
@@ -178,13 +180,6 @@ pub(in crate::ddl) fn copy_routines(
 
 fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Column> {
     live_columns(table).into_iter().find(|column| column.name == name)
-}
-
-fn without_parentheses(mut expr: &ast::Expr) -> &ast::Expr {
-    while let ast::Expr::Nested(inner) = expr {
-        expr = inner;
-    }
-    expr
 }
 
 /// An expression's type and the columns it reads.

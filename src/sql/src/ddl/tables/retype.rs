@@ -499,7 +499,7 @@ fn sort_keys(binder: &Binder, table: &Table, index: &Index) -> Result<Vec<SortEx
         let key = &index.columns[at];
         let value = match &key.expression {
             Some(text) => {
-                binder.expression(&as_written(table, &text.sql)?, &schema, Clause::IndexExpression)?
+                binder.expression(&as_written(binder, table, &text.sql)?, &schema, Clause::IndexExpression)?
             }
             None => column_of(table, &table.columns[usize::from(key.column.0) - 1].name),
         };
