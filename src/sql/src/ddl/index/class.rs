@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_index::{HnswParams, IvfParams, Metric, Quantization, VectorIndexKind};
 use quiver_parser::{Parameter, folded};
+use quiver_types::decode::bool_word;
 use quiver_types::{is_text, without_modifier};
 
 /// An access method.
@@ -441,8 +442,7 @@ pub(in crate::ddl) fn unrecognized(name: &str) -> Error {
 }
 
 fn boolean(name: &str, text: &str) -> Result<()> {
-    let known = ["on", "off", "true", "false", "yes", "no", "1", "0"];
-    if known.contains(&text.to_ascii_lowercase().as_str()) {
+    if bool_word(text).is_some() {
         return Ok(());
     }
     let message = format!("invalid value for boolean option \"{name}\": {text}");

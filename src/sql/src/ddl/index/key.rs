@@ -14,7 +14,7 @@ use quiver_catalog::{Column, Index, IndexText, KeyColumn, Privileges, RoutineVol
 use quiver_parser::{column_name, folded};
 use quiver_pg_catalog::dependencies::Object;
 use quiver_pg_catalog::live_columns;
-use quiver_types::{from_datafusion, without_modifier};
+use quiver_types::{from_datafusion, is_vector_like, without_modifier};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -34,8 +34,16 @@ pub(in crate::ddl) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast:
     let nulls_first = options.nulls_first.unwrap_or(descending);
     let expr = without_parentheses(&item.column.expr);
     refuse_system_columns(table, expr, Clause::IndexExpression)?;
+    let name = match expr {
+        ast::Expr::Identifier(name) => Some(name),
+        ast::Expr::CompoundIdentifier(path) => match &path[..] {
+            [qualifier, name] if folded(qualifier) == table.name => Some(name),
+            _ => None,
+        },
+        _ => None,
+    };
     // In parentheses, the name may also be that of the table, whose whole row is meant then.
-    if let ast::Expr::Identifier(ident) = expr
+    if let Some(ident) = name
         && (*expr == item.column.expr || find(table, &folded(ident)).is_some())
     {
         let name = folded(ident);
@@ -46,12 +54,21 @@ pub(in crate::ddl) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast:
         return Ok(Key { column: key, ty: column.ty.clone() });
     }
     let bound = Bound::of(ctx, table, expr, Clause::IndexExpression)?;
-    // Only a cast says how many dimensions its result has.
-    let ty = if matches!(expr, ast::Expr::Cast { .. }) { bound.ty } else { without_modifier(&bound.ty) };
+    let ty = key_type(expr, bound.ty);
     let text = stored(ctx, table, expr, ty.clone(), bound.columns)?;
     let key =
         KeyColumn { descending, nulls_first, expression: Some(text), ..KeyColumn::ascending(ColumnId(0)) };
     Ok(Key { column: key, ty })
+}
+
+/// The type of a key whose expression has the type `ty`. Only a cast, a field of a row and an item of an array say how many
+/// dimensions they have.
+pub(in crate::ddl) fn key_type(expr: &ast::Expr, ty: SqlType) -> SqlType {
+    match without_parentheses(expr) {
+        ast::Expr::Cast { .. } => ty,
+        ast::Expr::CompoundFieldAccess { .. } if is_vector_like(ty.leaf()) => ty,
+        _ => without_modifier(&ty),
+    }
 }
 
 /// The part of an index's default name that its columns give. A name that is repeated gets a number.

@@ -268,12 +268,9 @@ fn retype_index_expressions(ctx: &StatementContext<'_>, table: &mut Table, id: C
             .flat_map(|key| &mut key.expression)
             .map(|it| (it, Clause::IndexExpression));
         for (text, clause) in keys.chain(index.predicate.iter_mut().map(|it| (it, Clause::IndexPredicate))) {
-            let (bound, schema) =
-                key::bound(ctx, &changed, &quiver_parser::parse_expression(&text.sql)?, clause)?;
-            let ty = Binder::new(ctx, &[]).type_of(&bound, &schema)?;
-            if without_modifier(&ty) != without_modifier(&text.ty) {
-                text.ty = ty;
-            }
+            let expr = quiver_parser::parse_expression(&text.sql)?;
+            let (bound, schema) = key::bound(ctx, &changed, &expr, clause)?;
+            text.ty = key::key_type(&expr, Binder::new(ctx, &[]).type_of(&bound, &schema)?);
         }
     }
     Ok(())
