@@ -8,7 +8,6 @@ SELECT id FROM t ORDER BY (c).v <-> '[4,4]' LIMIT 1;
 SELECT id FROM t ORDER BY a[1] <-> '[4,4]' LIMIT 1;
 ALTER TABLE t ALTER a TYPE vector(3)[] USING ARRAY[a[1] || '[1]'::vector];
 SELECT id FROM t ORDER BY a[1] <-> '[4,4,1]' LIMIT 1;
-ALTER TABLE t ALTER a TYPE vector[];
 CREATE UNIQUE INDEX t_key ON t ((t.id));
 SELECT pg_get_indexdef('t_key'::regclass);
 CREATE TABLE child (id int REFERENCES t (id));

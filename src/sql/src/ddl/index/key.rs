@@ -4,7 +4,7 @@ use crate::ddl::names::{row_site, type_names};
 use crate::ddl::tables::column_checks::is_system_column;
 use crate::index_compiler::{as_written, server_binder, without_parentheses};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
+use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue, TableReference};
 use datafusion::logical_expr::{Expr, Volatility};
 use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Binder, Clause, callee_of, checked_type};
@@ -195,6 +195,41 @@ pub(in crate::ddl) fn copy_routines(
     }
 }
 
+/// Fails with 42P17 if the session's time zone gives a constant another value than the index has for it. The analyser converts
+/// a constant at once, so no call is left that would show the dependency.
+pub(in crate::ddl) fn check_time_constants(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    text: &IndexText,
+    place: Clause,
+) -> Result<()> {
+    let schema = row(table)?;
+    let constants = |binder: &Binder| -> Result<Vec<ScalarValue>> {
+        let bound = binder.expression(&as_written(binder, table, &text.sql)?, &schema, place)?;
+        let mut found = Vec::new();
+        let visited = bound.apply(|expr| {
+            if let Expr::Literal(value, _) = expr
+                && value.data_type().is_temporal()
+            {
+                found.push(value.clone());
+            }
+            Ok(TreeNodeRecursion::Continue)
+        });
+        visited.map_err(from_datafusion)?;
+        Ok(found)
+    };
+    let own = constants(&Binder::new(ctx, &[]))?;
+    match constants(&server_binder(Some(ctx.cluster.clone()), ctx.engine, table, &[text])?) {
+        Ok(stored) if stored != own => Err(not_immutable(place)),
+        _ => Ok(()),
+    }
+}
+
+fn not_immutable(place: Clause) -> Error {
+    let message = format!("functions in {} must be marked IMMUTABLE", place.name().trim_end_matches('s'));
+    Error::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+}
+
 fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Column> {
     live_columns(table).into_iter().find(|column| column.name == name)
 }
@@ -309,7 +344,7 @@ fn refused(expr: &Expr, place: Clause) -> Option<Error> {
                     "a call of a model must be the whole generation expression, and name its model with a constant".to_owned()
                 }
                 Clause::Generation => "generation expression is not immutable".to_owned(),
-                _ => format!("functions in {} must be marked IMMUTABLE", place.name().trim_end_matches('s')),
+                _ => return Some(not_immutable(place)),
             };
             Some(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message))
         }

@@ -159,7 +159,7 @@ pub(in crate::ddl) fn change_type(
         keep_casts_to_text(&mut maker.table, &column)?;
     }
     maker.table.columns[place].ty = new;
-    retype_index_expressions(ctx, &mut maker.table, id)?;
+    retype_index_expressions(ctx, &mut maker.table, &column)?;
     maker.conversions.push(Conversion { column: id, old: column.ty, value, source: Source::OldRow });
     let checks = maker.table.constraints.iter().filter(
         |constraint| matches!(&constraint.kind, ConstraintKind::Check { columns, not_valid: false, .. } if columns.contains(&id)),
@@ -216,61 +216,87 @@ fn keep_types_of_constants(ctx: &StatementContext<'_>, table: &mut Table, id: Co
 
 /// A check reads a `varchar` column as `text`, and goes on doing so when the column gets another type, such as an enum.
 fn keep_casts_to_text(table: &mut Table, column: &quiver_catalog::Column) -> Result<()> {
-    let is_column = |expr: &ast::Expr| match expr {
-        ast::Expr::Identifier(name) => folded(name) == column.name,
-        ast::Expr::CompoundIdentifier(path) => path.last().is_some_and(|name| folded(name) == column.name),
-        _ => false,
-    };
     for constraint in &mut table.constraints {
-        let ConstraintKind::Check { sql, columns, .. } = &mut constraint.kind else { continue };
-        if !columns.contains(&column.id) {
-            continue;
+        if let ConstraintKind::Check { sql, columns, .. } = &mut constraint.kind
+            && columns.contains(&column.id)
+        {
+            *sql = with_casts_to_text(sql, &column.name)?;
         }
-        let mut tree = quiver_parser::parse_expression(sql)?;
-        // Operands are visited first, so a cast that the check has already finds the new one below it, and removes it.
-        let _ = ast::visit_expressions_mut(&mut tree, |expr| {
-            match expr {
-                ast::Expr::Cast { expr: operand, .. }
-                | ast::Expr::IsNull(operand)
-                | ast::Expr::IsNotNull(operand) => {
-                    if let ast::Expr::Cast { expr: inner, data_type: DataType::Text, .. } = &**operand
-                        && is_column(inner)
-                    {
-                        *operand = inner.clone();
-                    }
-                }
-                _ if is_column(expr) => {
-                    let (kind, operand) = (ast::CastKind::DoubleColon, Box::new(expr.clone()));
-                    *expr = ast::Expr::Cast {
-                        kind,
-                        expr: operand,
-                        data_type: DataType::Text,
-                        array: false,
-                        format: None,
-                    };
-                }
-                _ => {}
-            }
-            ControlFlow::<()>::Continue(())
-        });
-        *sql = quiver_parser::text_of(&tree);
     }
     Ok(())
 }
 
-/// Checks the expressions of indexes over a column that has a new type, and gives them the types that they now have.
-fn retype_index_expressions(ctx: &StatementContext<'_>, table: &mut Table, id: ColumnId) -> Result<()> {
+/// An expression with a cast to `text` wherever it reads the value of a column.
+fn with_casts_to_text(sql: &str, column: &str) -> Result<String> {
+    let is_column = |expr: &ast::Expr| match expr {
+        ast::Expr::Identifier(name) => folded(name) == column,
+        ast::Expr::CompoundIdentifier(path) => path.last().is_some_and(|name| folded(name) == column),
+        _ => false,
+    };
+    let mut tree = quiver_parser::parse_expression(sql)?;
+    // Operands are visited first, so a cast that the expression has already finds the new one below it, and removes it.
+    let _ = ast::visit_expressions_mut(&mut tree, |expr| {
+        match expr {
+            ast::Expr::Cast { expr: operand, .. }
+            | ast::Expr::IsNull(operand)
+            | ast::Expr::IsNotNull(operand) => {
+                if let ast::Expr::Cast { expr: inner, data_type: DataType::Text, .. } = &**operand
+                    && is_column(inner)
+                {
+                    *operand = inner.clone();
+                }
+            }
+            _ if is_column(expr) => {
+                let (kind, operand) = (ast::CastKind::DoubleColon, Box::new(expr.clone()));
+                *expr = ast::Expr::Cast {
+                    kind,
+                    expr: operand,
+                    data_type: DataType::Text,
+                    array: false,
+                    format: None,
+                };
+            }
+            _ => {}
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(quiver_parser::text_of(&tree))
+}
+
+/// Checks the expressions of indexes over a column that has a new type, and gives them the types that they now have. `old` is the
+/// column as it was.
+fn retype_index_expressions(
+    ctx: &StatementContext<'_>,
+    table: &mut Table,
+    old: &quiver_catalog::Column,
+) -> Result<()> {
     let changed = table.clone();
-    for index in table.indexes.iter_mut().filter(|index| index.reads(id)) {
+    let has_zone = |ty: &SqlType| matches!(ty, SqlType::Timestamptz(_));
+    let gains_zone = has_zone(&changed.columns[usize::from(old.id.0) - 1].ty) && !has_zone(&old.ty);
+    let type_of = |sql: &str, clause: Clause| -> Result<SqlType> {
+        let expr = quiver_parser::parse_expression(sql)?;
+        let (bound, schema) = key::bound(ctx, &changed, &expr, clause)?;
+        Ok(key::key_type(&expr, Binder::new(ctx, &[]).type_of(&bound, &schema)?))
+    };
+    for index in table.indexes.iter_mut().filter(|index| index.reads(old.id)) {
+        let refuses_conflicts = index.refuses_conflicts();
         let keys = index
             .columns
             .iter_mut()
             .flat_map(|key| &mut key.expression)
             .map(|it| (it, Clause::IndexExpression));
         for (text, clause) in keys.chain(index.predicate.iter_mut().map(|it| (it, Clause::IndexPredicate))) {
-            let expr = quiver_parser::parse_expression(&text.sql)?;
-            let (bound, schema) = key::bound(ctx, &changed, &expr, clause)?;
-            text.ty = key::key_type(&expr, Binder::new(ctx, &[]).type_of(&bound, &schema)?);
+            text.ty = match type_of(&text.sql, clause) {
+                // An index reads a `varchar` column as `text` too.
+                Err(_) if matches!(old.ty, SqlType::Varchar(_)) => {
+                    text.sql = with_casts_to_text(&text.sql, &old.name)?;
+                    type_of(&text.sql, clause)?
+                }
+                found => found?,
+            };
+            if gains_zone && refuses_conflicts && text.columns.contains(&old.id) {
+                key::check_time_constants(ctx, &changed, text, clause)?;
+            }
         }
     }
     Ok(())
