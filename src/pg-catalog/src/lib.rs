@@ -31,6 +31,7 @@ pub use deparse::key_name;
 pub use deparse::qualified::qualify_statement;
 pub use extensions::btree_gist::ScalarClass;
 pub use extensions::functions as extension_functions;
+pub use extensions::members::citext_function;
 pub use extensions::{EXTENSIONS, Extension, extension, extension_version, extension_views, is_of_extension};
 pub use functions::function;
 pub use functions::oid_names::CatalogNames;

@@ -12,7 +12,7 @@ use datafusion::sql::sqlparser::ast::{
     ValueWithSpan, VisitMut, VisitorMut, With,
 };
 use quiver_base::{SqlType, TableId};
-use quiver_catalog::{Table, View};
+use quiver_catalog::{Routine, Table, View};
 use quiver_parser::{Statement, column_name, folded, idents, parse_expression, text_of};
 use quiver_types::catalog::PG_CATALOG;
 use std::ops::ControlFlow;
@@ -116,7 +116,19 @@ fn rename_outputs(query: &mut Query, names: &[&String]) -> Option<()> {
 
 /// Gives the names in a statement over some relations their schemas, by the session's search path.
 pub fn qualify_statement(context: &CatalogContext, statement: &mut ast::Statement, relations: &[TableId]) {
-    Names::new(context, &context.settings.search_path(), relations).qualify(statement);
+    Names { is_stored: false, ..Names::new(context, &context.settings.search_path(), relations) }
+        .qualify(statement);
+}
+
+/// The standard body of a routine with the schemas that extensions have now.
+pub(crate) fn body(context: &CatalogContext, routine: &Routine) -> Option<String> {
+    let qualified = |parsed: quiver_parser::Parsed| {
+        let Statement::Plannable(mut statement) = parsed.statement else { return None };
+        Names::new(context, &[], &routine.reads).qualify(&mut statement);
+        Some(text_of(&statement))
+    };
+    let statements = quiver_parser::parse(&routine.body).ok()?.into_iter().map(qualified);
+    Some(statements.collect::<Option<Vec<_>>>()?.join(";\n"))
 }
 
 fn output_names(body: &SetExpr) -> Vec<String> {
@@ -140,6 +152,8 @@ struct Names<'a> {
     relations: &'a [TableId],
     /// The type of VALUE in the constraint of a domain.
     value: Option<&'a SqlType>,
+    /// Whether the SQL comes from the catalog, where it may name a schema that an extension has left.
+    is_stored: bool,
     /// The names of the WITH queries that are in scope.
     with_names: Vec<String>,
     /// The WITH clause of each query that is being visited. It is taken out so that it is visited only once.
@@ -150,7 +164,15 @@ impl<'a> Names<'a> {
     fn new(context: &'a CatalogContext, path: &[String], relations: &'a [TableId]) -> Self {
         let schemas = path.iter().filter_map(|name| Some(context.database.schema_named(name)?.id));
         let path = std::iter::once(PG_CATALOG).chain(schemas).collect();
-        Names { context, path, relations, value: None, with_names: Vec::new(), with_clauses: Vec::new() }
+        Names {
+            context,
+            path,
+            relations,
+            value: None,
+            is_stored: true,
+            with_names: Vec::new(),
+            with_clauses: Vec::new(),
+        }
     }
 
     fn qualify(mut self, tree: &mut impl VisitMut) {
@@ -209,8 +231,55 @@ impl<'a> Names<'a> {
 
     /// Calls of user-defined functions are stored with their schemas already.
     fn function(&self, name: &mut ObjectName, first: Operand) {
-        if let [bare] = &parts_of(name)[..] {
-            self.set_schema(name, self.extension_schema(members::of_function(bare, first)));
+        let database = &self.context.database;
+        let is_defined = |schema: &str, own: &str| {
+            database.schema_named(schema).is_some_and(|it| !database.routines.along(&[it.id], own).is_empty())
+        };
+        let extension = match &parts_of(name)[..] {
+            [bare] => members::of_function(bare, first),
+            [schema, own] if self.may_be_outdated(schema) && !is_defined(schema, own) => {
+                members::of_qualified_function(own, first)
+            }
+            _ => None,
+        };
+        self.set_schema(name, self.extension_schema(extension));
+    }
+
+    /// Whether the schema in a name may be one that an extension has left.
+    fn may_be_outdated(&self, schema: &str) -> bool {
+        self.is_stored && !matches!(schema, "pg_catalog" | "information_schema" | "quiver")
+    }
+
+    /// The schema that an operator has now, if its stored form names a schema and it belongs to an extension.
+    fn moved_operator(&self, schema: &str, symbol: &str, operands: Operand) -> Option<u32> {
+        let (database, schema) = (&self.context.database, split_name(schema).ok()?.pop()?);
+        let id = database.schema_named(&schema).map(|it| it.id);
+        let mut defined = database.objects.values().filter(|it| it.operator().is_some());
+        if !self.may_be_outdated(&schema) || defined.any(|it| Some(it.schema) == id && it.name == symbol) {
+            return None;
+        }
+        let home = |operands: Operand| self.extension_schema(members::of_operator(symbol, || operands));
+        if operands != Operand::Other {
+            return home(operands);
+        }
+        // Without the types of the operands, all extensions that have such an operator must agree.
+        let mut homes = Operand::OF_EXTENSIONS.into_iter().filter_map(home);
+        homes.next().filter(|first| homes.all(|other| other == *first))
+    }
+
+    fn named_operator(&self, schema: u32, symbol: String) -> BinaryOperator {
+        BinaryOperator::PGCustomBinaryOperator(vec![quote_ident(&self.context.schema_name(schema)), symbol])
+    }
+
+    /// Whether an expression is an array that is written as one of `citext`.
+    fn is_citext_array(&self, expr: &Expr) -> bool {
+        match expr {
+            Expr::Nested(inner) => self.is_citext_array(inner),
+            Expr::Array(array) => array.elem.iter().any(|it| self.operand(it) == Operand::Citext),
+            Expr::Cast { data_type: DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)), .. } => {
+                matches!(&**item, DataType::Custom(name, _) if parts_of(name).last().is_some_and(|it| it == "citext"))
+            }
+            _ => false,
         }
     }
 
@@ -334,16 +403,31 @@ impl VisitorMut for Names<'_> {
                 self.function(name, operand);
             }
             Expr::BinaryOp { left, op, right } => {
-                let symbol = op.to_string();
-                let extension = members::of_operator(&symbol, || match symbol.ends_with('~') {
+                let operands = |symbol: &str| match symbol.ends_with('~') {
                     true => self.operand(left),
                     false => self.operand(left).max(self.operand(right)),
-                });
-                if let Some(schema) = self.extension_schema(extension) {
-                    *op = BinaryOperator::PGCustomBinaryOperator(vec![
-                        quote_ident(&self.context.schema_name(schema)),
-                        symbol,
-                    ]);
+                };
+                let (schema, symbol) = match &*op {
+                    BinaryOperator::PGCustomBinaryOperator(parts) if let [schema, symbol] = &parts[..] => {
+                        (self.moved_operator(schema, symbol, operands(symbol)), symbol.clone())
+                    }
+                    other => {
+                        let symbol = other.to_string();
+                        (self.extension_schema(members::of_operator(&symbol, || operands(&symbol))), symbol)
+                    }
+                };
+                if let Some(schema) = schema {
+                    *op = self.named_operator(schema, symbol);
+                }
+            }
+            // The parser drops the schema of such an operator, and PostgreSQL would compare the values as `text` without it.
+            Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right } => {
+                if matches!(compare_op, BinaryOperator::Eq | BinaryOperator::NotEq)
+                    && self.operand(left) == Operand::Citext
+                    && self.is_citext_array(right)
+                    && let Some(schema) = self.extension_schema(Some("citext"))
+                {
+                    *compare_op = self.named_operator(schema, compare_op.to_string());
                 }
             }
             _ => {}

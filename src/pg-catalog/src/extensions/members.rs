@@ -4,9 +4,12 @@
 //! operand is taken from columns, casts and calls. Where that fails, PostgreSQL refuses the dumped statement with 42883.
 
 use crate::context::fixed_rows::rows_with;
-use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
+use datafusion::sql::sqlparser::ast::{
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
+};
 use quiver_base::SqlType;
-use quiver_parser::{column_name, sql_type};
+use quiver_catalog::Database;
+use quiver_parser::{column_name, folded, sql_type};
 use quiver_types::catalog::{PG_CATALOG, fixed};
 use quiver_types::is_text;
 
@@ -22,6 +25,10 @@ pub(crate) enum Operand {
 }
 
 impl Operand {
+    /// The kinds for which extensions have operators.
+    pub(crate) const OF_EXTENSIONS: [Operand; 4] =
+        [Operand::Citext, Operand::Text, Operand::Vector, Operand::Hstore];
+
     pub(crate) fn of(expr: &Expr, column: &dyn Fn(&str) -> Option<SqlType>) -> Operand {
         let of_type = |ty: Option<SqlType>| match ty {
             Some(SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_)) => Operand::Vector,
@@ -72,21 +79,45 @@ pub(crate) fn of_type(name: &str) -> Option<&'static str> {
     }
 }
 
+/// The functions of pg_catalog that the extension `citext` has too.
+const CITEXT_FUNCTIONS: [&str; 11] = [
+    "min",
+    "max",
+    "regexp_match",
+    "regexp_matches",
+    "regexp_replace",
+    "regexp_split_to_array",
+    "regexp_split_to_table",
+    "replace",
+    "split_part",
+    "strpos",
+    "translate",
+];
+
+/// The last part of a name that is a function of `citext`, qualified by that extension's schema.
+pub fn citext_function<'n>(database: &Database, name: &'n ObjectName) -> Option<&'n Ident> {
+    let [qualifier, function] = name.0.as_slice() else { return None };
+    let (qualifier, function) = (qualifier.as_ident()?, function.as_ident()?);
+    let home = database.schemas.get(database.extensions.get("citext")?)?;
+    (home.name == folded(qualifier) && CITEXT_FUNCTIONS.contains(&folded(function).as_str()))
+        .then_some(function)
+}
+
+/// As [`of_function`], for a name that is written with a schema, and therefore is not one of pg_catalog.
+pub(crate) fn of_qualified_function(name: &str, first: Operand) -> Option<&'static str> {
+    match name {
+        "avg" | "sum" => Some("vector"),
+        _ if first == Operand::Other && CITEXT_FUNCTIONS.contains(&name) => Some("citext"),
+        _ => of_function(name, first)
+            .filter(|it| *it != "vector" || quiver_functions::extension_function(name).is_some()),
+    }
+}
+
 pub(crate) fn of_function(name: &str, first: Operand) -> Option<&'static str> {
     match name {
         "avg" | "sum" => (first == Operand::Vector).then_some("vector"),
         "similarity" | "word_similarity" | "strict_word_similarity" | "show_trgm" => Some("pg_trgm"),
-        "min"
-        | "max"
-        | "regexp_match"
-        | "regexp_matches"
-        | "regexp_replace"
-        | "regexp_split_to_array"
-        | "regexp_split_to_table"
-        | "replace"
-        | "split_part"
-        | "strpos"
-        | "translate" => (first == Operand::Citext).then_some("citext"),
+        _ if CITEXT_FUNCTIONS.contains(&name) => (first == Operand::Citext).then_some("citext"),
         "unaccent" => Some("unaccent"),
         "pg_prewarm" => Some("pg_prewarm"),
         "each" | "skeys" | "svals" | "populate_record" => Some("hstore"),

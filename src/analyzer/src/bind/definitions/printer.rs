@@ -20,7 +20,7 @@ use quiver_functions::quote_ident;
 use quiver_parser::{column_name, idents, parse_expression, row_call, text_of};
 use quiver_pg_catalog::dependencies::type_of_routine;
 use quiver_pg_catalog::dependencies::{Change, Object, columns};
-use quiver_pg_catalog::vector_function;
+use quiver_pg_catalog::{citext_function, vector_function};
 use quiver_types::oids::told_oid;
 use quiver_types::without_modifier;
 use std::ops::ControlFlow;
@@ -387,9 +387,11 @@ impl Printer<'_> {
                     self.cast_arguments(call, args);
                 }
             }
-            // The extension may move to another schema, and its functions are found without one.
+            // An extension may move to another schema, and its functions are found without one.
             None => {
-                if let Some(bare) = vector_function(self.change.before, name).cloned() {
+                let Change { before, now, .. } = self.change;
+                let moved = citext_function(before, name).filter(|_| citext_function(now, name).is_none());
+                if let Some(bare) = vector_function(before, name).or(moved).cloned() {
                     *name = vec![bare].into();
                 }
             }

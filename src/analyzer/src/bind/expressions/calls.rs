@@ -19,6 +19,7 @@ use datafusion::sql::sqlparser::ast::{
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{exact, extension_function};
 use quiver_parser::{at_name, folded, idents};
+use quiver_pg_catalog::{citext_function, vector_function};
 use quiver_types::catalog::operator_function;
 use quiver_types::is_vector_like;
 use quiver_types::oids::{type_of_oid, type_oid};
@@ -224,7 +225,9 @@ impl Analyzer<'_> {
         if let Some(value) = self.normalize_to_form(&call)? {
             return Ok(value);
         }
-        if let Some(name) = quiver_pg_catalog::vector_function(&self.binder.database, &node.name) {
+        if let Some(name) = vector_function(&self.binder.database, &node.name)
+            .or_else(|| citext_function(&self.binder.database, &node.name))
+        {
             call.name = folded(name);
         }
         let analyzed = match &node.args {

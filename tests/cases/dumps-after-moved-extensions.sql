@@ -1,0 +1,23 @@
+-- Definitions are dumped with the schemas that extensions have now, and the schema of citext qualifies its functions.
+CREATE SCHEMA a;
+CREATE SCHEMA b;
+CREATE EXTENSION citext SCHEMA a;
+CREATE EXTENSION "uuid-ossp" SCHEMA a;
+SET search_path = public, a;
+CREATE TABLE t (id uuid DEFAULT a.uuid_generate_v4(), v vector(2), c citext);
+INSERT INTO t (v, c) VALUES ('[3,4]', 'a'), ('[0,0]', 'B');
+SELECT a.max(c), a.min(c) FROM t;
+SELECT a.strpos(c, 'b') FROM t ORDER BY 1;
+CREATE FUNCTION f(x vector) RETURNS float8 RETURN l2_distance(x, '[3,4]'::vector) + (x <=> x);
+CREATE FUNCTION g() RETURNS text RETURN (SELECT max(c) FROM t WHERE c IN ('A', 'b'));
+CREATE VIEW distances AS SELECT v OPERATOR(public.<->) v AS d FROM t;
+CREATE VIEW greatest_name AS SELECT a.max(c) FROM t;
+ALTER EXTENSION vector SET SCHEMA b;
+ALTER EXTENSION citext SET SCHEMA b;
+ALTER EXTENSION "uuid-ossp" SET SCHEMA b;
+SET search_path = '';
+SELECT public.f('[3,4]'), public.g(), * FROM public.greatest_name;
+SELECT d LIKE '%b.l2_distance(%b.vector%OPERATOR(b.<=>)%', d LIKE '%public.%' FROM pg_get_function_sqlbody('public.f'::regproc) d;
+SELECT d LIKE '%b.max(%OPERATOR(b.=) ANY%' FROM pg_get_function_sqlbody('public.g'::regproc) d;
+SELECT pg_get_viewdef('public.distances') LIKE '%OPERATOR(b.<->)%', pg_get_viewdef('public.greatest_name') LIKE '%b.max(%';
+SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef;
