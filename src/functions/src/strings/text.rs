@@ -40,21 +40,22 @@ fn upper(text: &str) -> String {
     if text.is_ascii() {
         return text.to_ascii_uppercase();
     }
-    let one = |c: char| {
-        let mut mapped = c.to_uppercase();
-        match (mapped.next(), mapped.next()) {
-            (Some(only), None) => only,
-            _ => match c {
-                // Greek letters with an iota subscript, whose capitals have an iota adscript.
-                '\u{1f80}'..='\u{1faf}' => char::from_u32(u32::from(c) | 8).unwrap_or(c),
-                '\u{1fb3}' => '\u{1fbc}',
-                '\u{1fc3}' => '\u{1fcc}',
-                '\u{1ff3}' => '\u{1ffc}',
-                _ => c,
-            },
-        }
-    };
-    text.chars().map(one).collect()
+    text.chars().map(upper_character).collect()
+}
+
+fn upper_character(c: char) -> char {
+    let mut mapped = c.to_uppercase();
+    match (mapped.next(), mapped.next()) {
+        (Some(only), None) => only,
+        _ => match c {
+            // Greek letters with an iota subscript, whose capitals have an iota adscript.
+            '\u{1f80}'..='\u{1faf}' => char::from_u32(u32::from(c) | 8).unwrap_or(c),
+            '\u{1fb3}' => '\u{1fbc}',
+            '\u{1fc3}' => '\u{1fcc}',
+            '\u{1ff3}' => '\u{1ffc}',
+            _ => c,
+        },
+    }
 }
 
 /// Lower case, one character for each character, as the C library maps them; the capital dotted I becomes a plain `i`.
@@ -62,7 +63,21 @@ fn lower(text: &str) -> String {
     if text.is_ascii() {
         return text.to_ascii_lowercase();
     }
-    text.chars().map(|c| c.to_lowercase().next().unwrap_or(c)).collect()
+    text.chars().map(lower_character).collect()
+}
+
+fn lower_character(c: char) -> char {
+    c.to_lowercase().next().unwrap_or(c)
+}
+
+/// Capitalizes each run of letters and digits, with the mappings of [`upper`] and [`lower`].
+fn initcap(text: &str) -> String {
+    let (mut out, mut is_in_word) = (String::with_capacity(text.len()), false);
+    for c in text.chars() {
+        out.push(if is_in_word { lower_character(c) } else { upper_character(c) });
+        is_in_word = c.is_alphanumeric();
+    }
+    out
 }
 
 pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
@@ -84,6 +99,7 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
         simple("quote_ident", quote_ident),
         simple("upper", upper),
         simple("lower", lower),
+        simple("initcap", initcap),
         quoting("quote_literal", None),
         quoting("quote_nullable", Some("NULL")),
         Function::new("concat", Volatility::Stable, SqlType::Text, move |args| {
