@@ -129,6 +129,8 @@ struct Found {
     minute: i64,
     second: i64,
     micros: i64,
+    /// The last value of each pattern that can contradict itself, or 0.
+    given: [i64; 9],
 }
 
 fn invalid(message: String) -> Error {
@@ -148,6 +150,7 @@ fn read(text: &str, format: &str) -> Result<i64> {
         minute: 0,
         second: 0,
         micros: 0,
+        given: [0; 9],
     };
     let (mut text, mut format) = (text.trim_start(), format);
     let mut exact = false;
@@ -202,6 +205,7 @@ fn number<'a>(found: &mut Found, pattern: &str, text: &'a str, width: usize) -> 
     let digits = text[sign..].bytes().take_while(u8::is_ascii_digit).take(width.min(9)).count();
     let end = sign + digits;
     let value: i64 = text[..end].parse().map_err(|_| invalid(format!("invalid value for \"{pattern}\"")))?;
+    found.note(pattern, value)?;
     match pattern {
         // There is no year 0.
         "YYYY" => found.year = if value < 0 { value + 1 } else { value },
@@ -258,6 +262,7 @@ fn word<'a>(found: &mut Found, pattern: &str, written: &str, text: &'a str) -> R
                 }
             };
             found.month = i64::try_from(month).unwrap_or(0) + 1;
+            found.note(pattern, found.month)?;
             Ok(&text[length..])
         }
         "AM" | "PM" => match begins(&["am", "pm"]) {
@@ -275,6 +280,29 @@ fn word<'a>(found: &mut Found, pattern: &str, written: &str, text: &'a str) -> R
 }
 
 impl Found {
+    /// Raises 22007 if a field comes again with another value, as with `MM` in place of `MI`. As in PostgreSQL, any value may
+    /// follow a zero.
+    fn note(&mut self, pattern: &str, value: i64) -> Result<()> {
+        let at = match pattern {
+            "YYYY" => 0,
+            "YY" => 1,
+            "MM" | "MON" | "MONTH" => 2,
+            "DD" => 3,
+            "DDD" => 4,
+            "HH24" => 5,
+            "HH12" | "HH" => 6,
+            "MI" => 7,
+            "SS" => 8,
+            _ => return Ok(()),
+        };
+        let before = std::mem::replace(&mut self.given[at], value);
+        if before == 0 || before == value {
+            return Ok(());
+        }
+        Err(invalid(format!("conflicting values for \"{pattern}\" field in formatting string"))
+            .with_detail("This value contradicts a previous setting for the same field type."))
+    }
+
     fn instant(&self) -> Result<i64> {
         let out_of_range = || {
             let message = format!(
