@@ -124,6 +124,11 @@ impl Analyzer<'_> {
             TableFactor::Table { sample: Some(_), args: Some(_), .. } => {
                 Err(Error::unsupported("TABLESAMPLE of a function"))
             }
+            // Released versions ignored the clause, and stored views may have it.
+            TableFactor::Derived { sample: Some(_), .. } if !self.is_stored => {
+                Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"TABLESAMPLE\"")
+                    .with_hint("Put TABLESAMPLE after a table inside the subquery."))
+            }
             TableFactor::Table { name, alias, args: None, sample, .. } => {
                 let sample = sample
                     .as_ref()
