@@ -142,8 +142,7 @@ fn quoted(template: &str) -> (usize, String) {
 }
 
 /// Formats a number given as decimal text. For a float, `digits` is the number of significant digits of its type.
-fn number_to_char(number: &str, format: &str, digits: Option<usize>) -> Result<String> {
-    let template = template(format)?;
+fn number_to_char(number: &str, template: &Template, digits: Option<usize>) -> Result<String> {
     if let Some(upper) = template.roman {
         if digits.is_none() && matches!(number, "NaN" | "Infinity" | "-Infinity") {
             let name = if number == "NaN" { "NaN" } else { "infinity" };
@@ -163,23 +162,23 @@ fn number_to_char(number: &str, format: &str, digits: Option<usize>) -> Result<S
         let known = digits.map_or(after, |digits| digits.saturating_sub(word.len()));
         let after = if word.len() > before { after.min(known) } else { 0 };
         return Ok(
-            Writer::new(&template, word != number, before, after, word.to_owned(), "#".repeat(after)).write()
+            Writer::new(template, word != number, before, after, word.to_owned(), "#".repeat(after)).write()
         );
     }
     if template.exponent {
-        return scientific(number, &template, digits.is_none());
+        return scientific(number, template, digits.is_none());
     }
     let Some(digits) = digits else {
         let (negative, whole, fraction) = rounded(number, after, template.shift);
         let negative = negative && (whole != "0" || fraction.bytes().any(|digit| digit != b'0'));
-        return Ok(Writer::new(&template, negative, before, after, whole, fraction).write());
+        return Ok(Writer::new(template, negative, before, after, whole, fraction).write());
     };
     // Digits beyond the float's precision are omitted. A negative value keeps its sign even if it rounds to zero.
     let value: f64 = number.parse().unwrap_or(0.0);
     let known = digits.saturating_sub(format!("{:.0}", value.abs()).len());
     let shown = format!("{value:.places$}", places = after.min(known) + template.shift);
     let (negative, whole, fraction) = rounded(&shown, after.min(known), template.shift);
-    Ok(Writer::new(&template, negative, before, after.min(known), whole, fraction).write())
+    Ok(Writer::new(template, negative, before, after.min(known), whole, fraction).write())
 }
 
 /// The sign, the digits before the point, and `places` digits after it, rounded half away from zero.
@@ -340,7 +339,7 @@ impl<'a> Writer<'a> {
         let mut started = false;
         let (mut place, mut after_point, mut zero_seen) = (0, false, false);
         let mut fraction_at = 0;
-        for part in parts.clone() {
+        for part in parts {
             match part {
                 Part::Digit { .. } if after_point => {
                     let digit = self.fraction.get(fraction_at);
@@ -351,7 +350,7 @@ impl<'a> Writer<'a> {
                     fraction_at += 1;
                 }
                 Part::Digit { zero } => {
-                    zero_seen |= zero;
+                    zero_seen |= *zero;
                     let missing = self.places.saturating_sub(self.whole.len());
                     let shown = if self.overflow {
                         Some('#')
@@ -383,9 +382,9 @@ impl<'a> Writer<'a> {
                 Part::Plus => self.put_sign('+', !self.negative),
                 Part::PlusMinus => self.out.push(if self.negative { '-' } else { '+' }),
                 Part::Ordinal { .. } if self.overflow => {}
-                Part::Ordinal { upper } => self.put_ordinal(upper),
+                Part::Ordinal { upper } => self.put_ordinal(*upper),
                 Part::Currency => self.out.push(' '),
-                Part::Text(text) => self.out.push_str(&text),
+                Part::Text(text) => self.out.push_str(text),
             }
         }
         if self.template.angled {
@@ -454,11 +453,18 @@ pub(crate) fn numbers_to_char(args: &Args<'_>) -> Result<ArrayRef> {
         _ => None,
     };
     let mut out = StringBuilder::new();
+    // The template is nearly always a constant, so it is parsed only when it differs from that of the row before.
+    let (mut format, mut parsed) = ("", Template::default());
     for row in 0..args.rows() {
-        match numbers.is_null(row) || formats.is_null(row) {
-            true => out.append_null(),
-            false => out.append_value(number_to_char(numbers.value(row), formats.value(row), digits)?),
+        if numbers.is_null(row) || formats.is_null(row) {
+            out.append_null();
+            continue;
         }
+        if formats.value(row) != format {
+            format = formats.value(row);
+            parsed = template(format)?;
+        }
+        out.append_value(number_to_char(numbers.value(row), &parsed, digits)?);
     }
     Ok(Arc::new(out.finish()))
 }
@@ -470,7 +476,9 @@ mod tests {
     /// The expected values are the output of PostgreSQL 16.
     #[test]
     fn numbers_print_as_in_postgresql() {
-        let of = |number: &str, format: &str| number_to_char(number, format, None).expect("a template");
+        let of = |number: &str, format: &str| {
+            number_to_char(number, &template(format).expect("a template"), None).expect("a number")
+        };
         assert_eq!(of("1234.5", "9,999.99"), " 1,234.50");
         assert_eq!(of("-5", "S999"), "  -5");
         assert_eq!(of("12", "000"), " 012");
