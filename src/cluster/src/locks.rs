@@ -383,6 +383,11 @@ impl LockSet {
         held.release_spare_memory();
     }
 
+    /// Empties the list of locks without releasing them. The caller must keep track of them, and release each one.
+    fn forget_all(&self) {
+        self.held.lock().list.clear();
+    }
+
     fn release_all(&self, locks: &[(Resource, Mode)]) {
         for piece in locks.chunks(LOCKS_AT_ONCE) {
             let mut table = self.locks.table.lock();

@@ -51,20 +51,42 @@ impl Counts {
     }
 }
 
+/// Lowers the count of a key in one mode. Returns false if it was zero.
+fn count_down(all: &mut HashMap<AdvisoryKey, Counts>, key: AdvisoryKey, shared: bool) -> bool {
+    let Some(counts) = all.get_mut(&key) else { return false };
+    let count = counts.of(shared);
+    if *count == 0 {
+        return false;
+    }
+    *count -= 1;
+    if counts.exclusive + counts.shared == 0 {
+        all.remove(&key);
+    }
+    true
+}
+
 /// The advisory locks of one session. Dropping this releases them.
 #[derive(Debug)]
 pub struct AdvisoryLocks {
+    /// Its list stays empty, because finding a lock there would take linear time. The counts say which locks are held.
     set: LockSet,
     by_session: HashMap<AdvisoryKey, Counts>,
     /// The transaction-level locks in the order in which they were taken, so that a rollback to a savepoint can release the later
     /// ones.
     by_transaction: Vec<(AdvisoryKey, bool)>,
+    /// The counts of `by_transaction`.
+    transaction_counts: HashMap<AdvisoryKey, Counts>,
 }
 
 impl Locks {
     /// Creates an empty set of advisory locks for a session.
     pub fn advisory_locks(self: &Arc<Self>, session: u64) -> AdvisoryLocks {
-        AdvisoryLocks { set: self.new_set(session), by_session: HashMap::new(), by_transaction: Vec::new() }
+        AdvisoryLocks {
+            set: self.new_set(session),
+            by_session: HashMap::new(),
+            by_transaction: Vec::new(),
+            transaction_counts: HashMap::new(),
+        }
     }
 
     /// The locks of all sessions. Locks on rows and keys are listed only if they have waiters.
@@ -105,24 +127,20 @@ impl AdvisoryLocks {
     fn count(&mut self, key: AdvisoryKey, mode: AdvisoryMode) {
         if mode.to_transaction_end {
             self.by_transaction.push((key, mode.shared));
+            *self.transaction_counts.entry(key).or_default().of(mode.shared) += 1;
         } else {
             *self.by_session.entry(key).or_default().of(mode.shared) += 1;
         }
+        self.set.forget_all();
     }
 
     /// Releases a session-level lock once. Returns false if the session does not hold it in this mode.
     pub fn unlock(&mut self, key: AdvisoryKey, shared: bool) -> bool {
-        let Some(counts) = self.by_session.get_mut(&key) else { return false };
-        let count = counts.of(shared);
-        if *count == 0 {
-            return false;
+        let was_held = count_down(&mut self.by_session, key, shared);
+        if was_held {
+            self.settle([key]);
         }
-        *count -= 1;
-        if counts.exclusive + counts.shared == 0 {
-            self.by_session.remove(&key);
-        }
-        self.settle([key]);
-        true
+        was_held
     }
 
     /// Whether the session holds any session-level lock.
@@ -144,26 +162,33 @@ impl AdvisoryLocks {
     /// Releases the transaction-level locks from `position` on. Position 0 releases all of them.
     pub fn back_to(&mut self, position: usize) {
         let later = self.by_transaction.split_off(position.min(self.by_transaction.len()));
+        for (key, shared) in &later {
+            count_down(&mut self.transaction_counts, *key, *shared);
+        }
         self.settle(later.into_iter().map(|(key, _)| key));
     }
 
     /// Releases or downgrades the locks on some keys, so that they are no stronger than the counts require.
-    fn settle(&mut self, keys: impl IntoIterator<Item = AdvisoryKey>) {
-        let of_session = |key: AdvisoryKey| (key, self.by_session.get(&key).copied().unwrap_or_default());
-        let mut required: HashMap<AdvisoryKey, Counts> = keys.into_iter().map(of_session).collect();
-        if required.is_empty() {
-            return;
-        }
-        for (key, shared) in &self.by_transaction {
-            if let Some(counts) = required.get_mut(key) {
-                *counts.of(*shared) += 1;
+    fn settle(&self, keys: impl IntoIterator<Item = AdvisoryKey>) {
+        let mut unused = Vec::new();
+        for key in keys {
+            let counts = [self.by_session.get(&key), self.transaction_counts.get(&key)];
+            let resource = Resource::Advisory(key);
+            if counts.iter().all(Option::is_none) {
+                unused.extend([true, false].map(|shared| (resource, lock_mode(shared))));
+            } else if counts.iter().flatten().all(|it| it.exclusive == 0) {
+                self.set.downgrade(resource, lock_mode(true));
             }
+            self.set.forget_all();
         }
-        let is_unused = |key: &AdvisoryKey| required.get(key).is_some_and(|it| it.exclusive + it.shared == 0);
-        self.set.release_since(0, |it, _| matches!(it, Resource::Advisory(key) if is_unused(&key)));
-        for (key, _) in required.iter().filter(|(_, it)| it.exclusive == 0 && it.shared > 0) {
-            self.set.downgrade(Resource::Advisory(*key), lock_mode(true));
-        }
+        self.set.release_all(&unused);
+    }
+}
+
+impl Drop for AdvisoryLocks {
+    fn drop(&mut self) {
+        self.unlock_all();
+        self.back_to(0);
     }
 }
 
@@ -245,7 +270,7 @@ mod tests {
     use std::sync::Arc;
 
     fn session(locks: &Arc<Locks>, id: u64) -> AdvisoryLocks {
-        AdvisoryLocks { set: locks.new_set(id), by_session: HashMap::new(), by_transaction: Vec::new() }
+        locks.advisory_locks(id)
     }
 
     const KEY: AdvisoryKey = AdvisoryKey { database: DatabaseId(5), high: 0, low: 7, is_pair: false };
@@ -267,6 +292,17 @@ mod tests {
         drop(two);
         assert!(one.try_lock(PAIR, SESSION));
         one.unlock_all();
+        assert_eq!(locks.counts(), (0, 0));
+    }
+
+    #[test]
+    fn locks_are_released_by_their_counts_without_a_list() {
+        let locks = Arc::new(Locks::default());
+        let mut one = session(&locks, 1);
+        assert!(one.try_lock(KEY, SHARED) && one.try_lock(KEY, SESSION) && one.try_lock(PAIR, XACT));
+        assert!(one.unlock(KEY, false));
+        assert_eq!((one.set.mark(), locks.counts()), (0, (2, 0)));
+        drop(one);
         assert_eq!(locks.counts(), (0, 0));
     }
 
