@@ -140,8 +140,7 @@ impl Copies for NodeCopies {
             }));
         }
         drop(told);
-        let deadline =
-            Instant::now() + SPREAD_MAX + Duration::from_secs(object.bytes / SLOW_BYTES_PER_SECOND);
+        let deadline = Instant::now() + time_to_store(object);
         let mut keepers = 0;
         while keepers < needed {
             match kept.recv_timeout(LOOK) {
@@ -187,6 +186,10 @@ impl Copies for NodeCopies {
     }
 }
 
+fn time_to_store(object: &ObjectRef) -> Duration {
+    SPREAD_MAX + Duration::from_secs(object.bytes / SLOW_BYTES_PER_SECOND)
+}
+
 fn head_of(object: &ObjectRef) -> Vec<u8> {
     rmp_serde::to_vec_named(object).expect("a path and two numbers")
 }
@@ -203,7 +206,8 @@ async fn send(nodes: &Nodes, node: NodeId, object: &ObjectRef, file: &Path) -> i
         answer = &mut answer => answer?,
         sent = write_file(&mut stream, file) => {
             sent?;
-            answer.await?
+            // The node syncs the whole object first, which can take longer than a piece.
+            tokio::time::timeout(time_to_store(object), answer).await??
         }
     };
     match answer {
@@ -218,7 +222,7 @@ async fn write_file(stream: &mut (impl AsyncWrite + Unpin), file: &Path) -> io::
     loop {
         let bytes = tokio::task::block_in_place(|| file.read(&mut piece))?;
         if bytes == 0 {
-            return stream.flush().await;
+            return in_time(stream.flush()).await;
         }
         in_time(stream.write_all(&piece[..bytes])).await?;
     }
