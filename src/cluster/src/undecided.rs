@@ -1,6 +1,6 @@
 //! Tracks the publishes whose proposals had an unknown outcome, until the log can no longer apply them.
 //!
-//! A shard protects the objects of such a publish, and looks for no other leftovers meanwhile.
+//! A shard protects the objects of such a publish meanwhile.
 
 use parking_lot::Mutex;
 use quiver_base::{ShardId, Term};
