@@ -421,14 +421,13 @@ impl VisitorMut for Names<'_> {
                 }
             }
             // The parser drops the schema of such an operator, and PostgreSQL would compare the values as `text` without it.
-            Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right } => {
+            Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right }
                 if matches!(compare_op, BinaryOperator::Eq | BinaryOperator::NotEq)
                     && self.operand(left) == Operand::Citext
                     && self.is_citext_array(right)
-                    && let Some(schema) = self.extension_schema(Some("citext"))
-                {
-                    *compare_op = self.named_operator(schema, compare_op.to_string());
-                }
+                    && let Some(schema) = self.extension_schema(Some("citext")) =>
+            {
+                *compare_op = self.named_operator(schema, compare_op.to_string());
             }
             _ => {}
         }
