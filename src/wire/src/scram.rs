@@ -15,6 +15,8 @@ pub const MECHANISM_PLUS: &str = "SCRAM-SHA-256-PLUS";
 /// The supported channel binding type, which binds to the server's certificate.
 const END_POINT: &str = "p=tls-server-end-point";
 const ITERATIONS: u32 = 4_096;
+/// The most iterations that the server computes for a verifier that a client has made.
+const CHECKED_ITERATIONS_MAX: u32 = 100_000;
 
 /// A password verifier. It suffices to check a password, but not to log in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +68,12 @@ impl Verifier {
             stored_key: Secret::new(BASE64.decode(stored).ok()?.try_into().ok()?),
             server_key: Secret::new(BASE64.decode(server).ok()?.try_into().ok()?),
         })
+    }
+
+    /// Whether the empty password matches. A verifier with very many iterations is not tested, because that cannot be cancelled.
+    pub fn is_of_empty_password(&self) -> bool {
+        self.iterations <= CHECKED_ITERATIONS_MAX
+            && Self::salted("", &self.salt, self.iterations).stored_key == self.stored_key
     }
 
     /// The verifier as pg_authid keeps it.

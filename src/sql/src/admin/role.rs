@@ -250,7 +250,8 @@ fn verifier(
     password: Option<&Secret<String>>,
 ) -> Result<Option<Secret<String>>> {
     let Some(password) = password.map(Secret::expose) else { return Ok(None) };
-    if password.is_empty() {
+    let given = Verifier::parse(password);
+    if password.is_empty() || given.as_ref().is_some_and(Verifier::is_of_empty_password) {
         let message = "empty string is not a valid password, clearing password";
         ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
         return Ok(None);
@@ -260,7 +261,7 @@ fn verifier(
         return Err(Error::unsupported("a password as an MD5 hash")
             .with_hint("Give the password itself, or a SCRAM-SHA-256 verifier."));
     }
-    if Verifier::parse(password).is_some() {
+    if given.is_some() {
         return Ok(Some(Secret::new(password.clone())));
     }
     Ok(Some(Verifier::of_password(password).stored()))
