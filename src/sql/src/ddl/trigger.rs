@@ -54,6 +54,7 @@ pub(super) async fn execute(ctx: &mut StatementContext<'_>, statement: &TriggerS
             for partition in ctx.txn.database().descendants(changed.id) {
                 ctx.txn.lock_table(partition.id, quiver_base::TableLock::ShareRowExclusive).await?;
             }
+            let replaced = replaced_in_partitions(ctx, &changed, statement)?;
             let edit = match ctx.txn.database().views.get(&changed.id) {
                 Some(view) => CatalogEdit::PutView(
                     ctx.session.database_id,
@@ -61,10 +62,32 @@ pub(super) async fn execute(ctx: &mut StatementContext<'_>, statement: &TriggerS
                 ),
                 None => put(ctx, changed),
             };
-            ctx.txn.edit(vec![edit]).await?;
+            ctx.txn.edit(std::iter::once(edit).chain(replaced).collect()).await?;
         }
     }
     done(tag)
+}
+
+/// CREATE OR REPLACE of a row trigger also replaces the triggers of that name on the table's partitions. These edits remove them.
+fn replaced_in_partitions(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    statement: &TriggerStatement,
+) -> Result<Vec<CatalogEdit>> {
+    let mut edits = Vec::new();
+    if !matches!(&statement.action, TriggerAction::Create(it) if it.or_replace && it.is_per_row) {
+        return Ok(edits);
+    }
+    for partition in ctx.txn.database().descendants(table.id) {
+        let Ok(at) = position(&partition, &statement.name) else { continue };
+        if partition.triggers[at].constraint.is_none() {
+            access(ctx).require(Securable::Relation(partition.id), Privileges::TRIGGER)?;
+            let mut changed = Table::clone(&partition);
+            changed.triggers.remove(at);
+            edits.push(put(ctx, changed));
+        }
+    }
+    Ok(edits)
 }
 
 fn table_or_view(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Arc<Table>> {
