@@ -7,7 +7,7 @@ use arrow::array::{
 };
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{Access, Database, Privileges, Securable};
+use quiver_catalog::{Access, Database, Privileges, Securable, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME};
 use quiver_cluster::Cluster;
 use quiver_functions::{Args, Function};
 use quiver_settings::{SetScope, Settings};
@@ -92,12 +92,19 @@ impl FunctionContext {
         })
     }
 
-    /// The schemas of the search path that exist.
+    /// The existing schemas that the setting `search_path` lists, each once. The temporary schema need not exist if it comes first,
+    /// because the next new object creates it.
     fn schemas(&self) -> Vec<String> {
-        let exists = |name: &String| {
-            name != quiver_catalog::TEMPORARY_SCHEMA_NAME && self.database.schema_named(name).is_some()
-        };
-        self.search_path.iter().filter(|name| exists(name)).cloned().collect()
+        let mut schemas: Vec<String> = Vec::new();
+        for listed in self.search_path.iter().filter(|name| *name != TEMPORARY_SCHEMA_NAME) {
+            let is_temporary = listed == TEMPORARY_ALIAS;
+            let name = if is_temporary { TEMPORARY_SCHEMA_NAME } else { listed.as_str() };
+            let exists = self.database.schema_named(listed).is_some() || (is_temporary && schemas.is_empty());
+            if exists && !schemas.iter().any(|it| it == name) {
+                schemas.push(name.to_owned());
+            }
+        }
+        schemas
     }
 }
 
@@ -212,6 +219,11 @@ fn current_schema(context: &Arc<FunctionContext>) -> Function {
 
 fn current_schemas(context: &Arc<FunctionContext>) -> Function {
     let schemas = context.schemas();
+    let unlisted: Vec<&str> = [TEMPORARY_SCHEMA_NAME, "pg_catalog"]
+        .into_iter()
+        .filter(|name| *name != TEMPORARY_SCHEMA_NAME || context.search_path.iter().any(|it| it == name))
+        .filter(|name| !schemas.iter().any(|it| it == name))
+        .collect();
     Function::new(
         "current_schemas",
         Volatility::Stable,
@@ -221,11 +233,8 @@ fn current_schemas(context: &Arc<FunctionContext>) -> Function {
             let item = Arc::new(SqlType::Name.field("item", true));
             let mut out = ListBuilder::new(StringBuilder::new()).with_field(item);
             for row in 0..args.rows() {
-                if implicit.is_valid(row)
-                    && implicit.value(row)
-                    && !schemas.iter().any(|name| name == "pg_catalog")
-                {
-                    out.values().append_value("pg_catalog");
+                if implicit.is_valid(row) && implicit.value(row) {
+                    unlisted.iter().for_each(|name| out.values().append_value(name));
                 }
                 schemas.iter().for_each(|name| out.values().append_value(name));
                 out.append(true);
