@@ -21,6 +21,11 @@ pub enum Kind {
         /// The maximum.
         max: f64,
     },
+    /// A time below one second, in milliseconds with a fraction.
+    Delay {
+        /// The maximum.
+        max: f64,
+    },
     /// One of a fixed list of words.
     Enum(&'static [&'static str]),
     /// Text, as it is.

@@ -19,6 +19,10 @@ pub(super) fn canonical(definition: &Definition, value: &str) -> Result<String> 
         },
         Kind::Int { min, max, unit } => int(name, value, min, max, unit),
         Kind::Real { min, max } => real(name, value, min, max),
+        Kind::Delay { max } => {
+            let microseconds = (in_base_unit(name, value, Unit::Milliseconds)? * 1_000.0).round();
+            real(name, &(microseconds / 1_000.0).to_string(), 0.0, max)
+        }
         // PostgreSQL takes two more message levels, which it does not list.
         Kind::Enum(MESSAGE_LEVELS) if value.eq_ignore_ascii_case("debug") => Ok("debug2".to_owned()),
         Kind::Enum(MESSAGE_LEVELS) if value.eq_ignore_ascii_case("info") => Ok("info".to_owned()),
@@ -48,6 +52,14 @@ pub(super) fn canonical(definition: &Definition, value: &str) -> Result<String> 
 
 /// A kept value as SHOW prints it.
 pub(super) fn shown(definition: &Definition, kept: &str) -> String {
+    if let (Kind::Delay { .. }, Ok(milliseconds)) = (definition.kind, kept.parse::<f64>())
+        && milliseconds > 0.0
+    {
+        return match milliseconds.fract() == 0.0 {
+            true => format!("{milliseconds}ms"),
+            false => format!("{}us", (milliseconds * 1_000.0).round()),
+        };
+    }
     let Kind::Int { unit, .. } = definition.kind else { return kept.to_owned() };
     let Ok(number) = kept.parse::<i64>() else { return kept.to_owned() };
     // Use the largest unit in which the value is a whole number.
@@ -118,7 +130,8 @@ impl Unit {
     }
 }
 
-fn int(name: &str, value: &str, min: i64, max: i64, unit: Unit) -> Result<String> {
+/// Reads a number with an optional unit.
+fn in_base_unit(name: &str, value: &str, unit: Unit) -> Result<f64> {
     let trimmed = value.trim();
     // The unit is found from the end, because an exponent has a letter too.
     let (number, suffix) = trimmed.split_at(trimmed.trim_end_matches(char::is_alphabetic).len());
@@ -136,7 +149,11 @@ fn int(name: &str, value: &str, min: i64, max: i64, unit: Unit) -> Result<String
             }
         },
     };
-    let scaled = (number * factor).round();
+    Ok(number * factor)
+}
+
+fn int(name: &str, value: &str, min: i64, max: i64, unit: Unit) -> Result<String> {
+    let scaled = in_base_unit(name, value, unit)?.round();
     if !(min as f64..=max as f64).contains(&scaled) {
         let base = unit.base().map(|base| format!(" {base}")).unwrap_or_default();
         return Err(invalid(format!(

@@ -316,12 +316,7 @@ pub(super) const WITHOUT_EFFECT: &[Definition] = &[
     ),
     ignored("track_io_timing", Kind::Bool, "off", "Collects the times of reads and writes."),
     ignored("transform_null_equals", Kind::Bool, "off", "Treats \"expr=NULL\" as \"expr IS NULL\"."),
-    ignored(
-        "vacuum_cost_delay",
-        Kind::Int { min: 0, max: 100, unit: super::kind::Unit::Milliseconds },
-        "0",
-        "Vacuum cost delay in milliseconds.",
-    ),
+    ignored("vacuum_cost_delay", Kind::Delay { max: 100.0 }, "0", "Vacuum cost delay in milliseconds."),
     ignored("vacuum_cost_limit", int(1, 10_000), "200", "The cost after which a vacuum pauses."),
     ignored(
         "vacuum_freeze_min_age",

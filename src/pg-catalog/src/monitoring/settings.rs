@@ -51,6 +51,7 @@ fn push_own_setting(context: &CatalogContext, definition: &Definition, rows: &mu
         Kind::Bool => ("bool", None, None, Cell::Null),
         Kind::Int { unit, .. } => ("integer", unit.base(), bounds(definition.kind), Cell::Null),
         Kind::Real { min, max } => ("real", None, Some((min.to_string(), max.to_string())), Cell::Null),
+        Kind::Delay { max } => ("real", Some("ms"), Some(("0".to_owned(), max.to_string())), Cell::Null),
         Kind::Enum(words) => {
             ("enum", None, None, Cell::Texts(words.iter().map(|word| (*word).to_owned()).collect()))
         }
