@@ -194,8 +194,8 @@ impl Analyzer<'_> {
         let (distance, at) = self.relation(&idents(name))?;
         let relation = &self.level(distance).relations[at];
         // The whole row needs the privileges of all columns, although none of them is read.
-        if let Some(used) = relation.used {
-            relation.listed().for_each(|at| self.binder.reads.requirements.select_column(used, at));
+        for (used, position) in relation.listed().filter_map(|at| relation.origin(at)) {
+            self.binder.reads.requirements.select_column(used, position);
         }
         if !relation.is_nullable {
             return Ok(lit(1_i64));

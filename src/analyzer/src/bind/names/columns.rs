@@ -142,8 +142,8 @@ impl Analyzer<'_> {
         let value = match reference {
             Reference::Column(relation, at) => {
                 let relation = &scope.relations[*relation];
-                if let Some(used) = relation.used {
-                    self.binder.reads.requirements.select_column(used, *at);
+                if let Some((used, position)) = relation.origin(*at) {
+                    self.binder.reads.requirements.select_column(used, position);
                 }
                 self.note_read(relation, *at);
                 let untyped = relation.untyped.iter().find(|(position, _)| position == at);

@@ -55,6 +55,9 @@ pub(in crate::bind) enum Source {
     Value,
 }
 
+/// The column whose privilege a reader needs: its relation's position among the requirements, and its own position there.
+pub(in crate::bind) type Origin = Option<(usize, usize)>;
+
 /// A relation of a FROM clause.
 #[derive(Debug)]
 pub(in crate::bind) struct Relation {
@@ -78,6 +81,8 @@ pub(in crate::bind) struct Relation {
     pub untyped: Vec<(usize, Expr)>,
     /// Its position among the statement's requirements, if reading its columns needs a privilege.
     pub used: Option<usize>,
+    /// For a join with an alias, the origins of its columns.
+    pub origins: Vec<Origin>,
     /// The collations of the first columns. The others have the default.
     pub collations: Vec<Derivation>,
     /// The domains of the columns of a query or a view. See [`Relation::domain`].
@@ -119,6 +124,7 @@ impl Relation {
             is_nullable: false,
             untyped: Vec::new(),
             used: None,
+            origins: Vec::new(),
             noted: None,
         }
     }
@@ -130,6 +136,11 @@ impl Relation {
 
     pub(in crate::bind) fn column_name(&self, at: usize) -> &str {
         self.names.get(at).map_or_else(|| self.fields[at].name().as_str(), String::as_str)
+    }
+
+    /// The column whose privilege a reader of the column at a position needs.
+    pub(in crate::bind) fn origin(&self, at: usize) -> Origin {
+        self.used.map(|used| (used, at)).or_else(|| *self.origins.get(at)?)
     }
 
     /// The oid of a column's type, if that is a domain or an array of one.
@@ -236,6 +247,8 @@ pub(in crate::bind) struct Scope {
     pub locked_scans: Vec<LockedScan>,
     /// The relations whose rows it may read as whole values.
     pub whole_rows: WholeRows,
+    /// If the level stands for a join with an alias, the origins of the join's columns.
+    pub join_origins: Option<Vec<Origin>>,
     /// The combined collation of the operands analysed so far in the current expression.
     pub collation: Derivation,
 }
@@ -263,6 +276,7 @@ impl Default for Scope {
             locked: Locked::default(),
             locked_scans: Vec::new(),
             whole_rows: WholeRows::default(),
+            join_origins: None,
             collation: Derivation::Default,
         }
     }
@@ -304,6 +318,22 @@ impl Scope {
             }
         }
         all
+    }
+
+    /// Leaves the privileges on the visible columns to those who read them through the join's alias. USING has read a merged
+    /// column already.
+    pub(in crate::bind) fn defer_privileges_of_join(&mut self) {
+        if self.join_origins.is_none() {
+            return;
+        }
+        let origins = self.listed(&self.visible.columns).into_iter().map(|column| match column {
+            Reference::Column(relation, at) => self.relations[relation].origin(at),
+            Reference::Merged(_) => None,
+        });
+        self.join_origins = Some(origins.collect());
+        for relation in &mut self.relations {
+            (relation.used, relation.origins) = (None, Vec::new());
+        }
     }
 
     pub(in crate::bind) fn name_of<'a>(&'a self, reference: &'a Reference) -> &'a str {

@@ -95,6 +95,7 @@ impl Analyzer<'_> {
             });
         }
         self.scope.visible = visible;
+        self.scope.defer_privileges_of_join();
         Ok(plan.unwrap_or_else(one_row))
     }
 
@@ -156,15 +157,19 @@ impl Analyzer<'_> {
                 self.next_locked =
                     self.scope.locked.within(alias.as_ref().map(|it| folded(&it.name)).as_deref());
                 self.next_locked.is_separate = true;
+                let mut origins = Vec::new();
                 let rows = self.lateral(before, |this| {
-                    this.in_new_scope(|this| this.select(&select, &[], Untyped::AsText))
+                    this.in_new_scope(|this| {
+                        this.scope.join_origins = Some(Vec::new());
+                        let rows = this.select(&select, &[], Untyped::AsText)?;
+                        origins = this.scope.join_origins.take().unwrap_or_default();
+                        Ok(rows)
+                    })
                 })?;
-                self.derived(
-                    rows,
-                    alias.as_ref().map(|alias| folded(&alias.name)),
-                    alias.as_ref(),
-                    Source::Query,
-                )
+                let name = alias.as_ref().map(|alias| folded(&alias.name));
+                let item = self.derived(rows, name, alias.as_ref(), Source::Query)?;
+                self.scope.relations[item.visible.relations[0]].origins = origins;
+                Ok(item)
             }
             TableFactor::Derived { lateral, subquery, alias, .. } => {
                 self.next_locked =

@@ -1,0 +1,26 @@
+-- A join with an alias needs the privileges of only those columns that the statement reads.
+CREATE TABLE t (a int, secret int, k int);
+CREATE TABLE u (b int, k int);
+INSERT INTO t VALUES (1, 2, 3);
+INSERT INTO u VALUES (4, 3);
+CREATE ROLE case_join_reader;
+GRANT SELECT (a, k) ON t TO case_join_reader;
+GRANT SELECT ON u TO case_join_reader;
+SET ROLE case_join_reader;
+SELECT j.a, b FROM (t JOIN u ON true) j;
+SELECT k, a FROM (t FULL JOIN u USING (k)) j;
+SELECT count(*) FROM (t JOIN u ON true) j;
+SELECT y FROM ((t JOIN u USING (k)) i JOIN u v ON true) j (x, y, z);
+SELECT z FROM ((t JOIN u USING (k)) i JOIN u v ON true) j (x, y, z);
+SELECT 1 FROM ((t JOIN u USING (k)) i JOIN u v ON i.secret = 2) j;
+SELECT secret FROM (t JOIN u USING (k)) j;
+SELECT * FROM (t JOIN u USING (k)) j;
+SELECT j FROM (t JOIN u USING (k)) j;
+SELECT count(j.*) FROM (t JOIN u USING (k)) j;
+SELECT (SELECT j.secret) FROM (t JOIN u USING (k)) j;
+SELECT a FROM (t JOIN u ON secret = 2) j;
+SELECT a FROM (t JOIN u v (secret) USING (secret)) j;
+SELECT a FROM (t JOIN u USING (k)) j JOIN u v (secret) USING (secret);
+RESET ROLE;
+DROP TABLE t, u;
+DROP ROLE case_join_reader;
