@@ -1,0 +1,23 @@
+-- A column that got a table's row type from a query loses the fields that the table drops.
+CREATE TABLE parts (id int, note text, price numeric, weight int);
+INSERT INTO parts VALUES (1, 'old', 1.50, 7), (2, NULL, NULL, NULL);
+CREATE TABLE copies AS SELECT id AS n, parts AS part, ARRAY[parts, NULL] AS batch FROM parts;
+INSERT INTO copies VALUES (3, NULL, NULL);
+CREATE TABLE nested AS SELECT copies AS whole FROM copies WHERE n = 1;
+CREATE MATERIALIZED VIEW snapshot AS SELECT id, parts FROM parts;
+CREATE VIEW prices AS SELECT n, (part).price, part AS entry FROM copies;
+CREATE VIEW notes AS SELECT (part).note FROM copies;
+ALTER TABLE parts DROP COLUMN note;
+SELECT * FROM copies ORDER BY n;
+ALTER TABLE parts DROP COLUMN note CASCADE;
+SELECT * FROM copies ORDER BY n;
+SELECT * FROM nested;
+SELECT * FROM prices ORDER BY n;
+SELECT * FROM snapshot ORDER BY id;
+REFRESH MATERIALIZED VIEW snapshot;
+INSERT INTO copies SELECT 4, parts, '{"(5,2,9)"}' FROM parts WHERE id = 1;
+BEGIN;
+ALTER TABLE parts DROP COLUMN weight, ADD COLUMN made date;
+SELECT n, to_jsonb(part), batch FROM copies ORDER BY n;
+ROLLBACK;
+SELECT * FROM copies ORDER BY n;
