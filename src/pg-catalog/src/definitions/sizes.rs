@@ -3,6 +3,7 @@
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Body, Returns, Value, find_index, missing, oid, text, user_table};
 use crate::context::names;
+use quiver_base::numeric::Numeric;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{Database, Index, Table};
 use quiver_cluster::Cluster;
@@ -141,7 +142,11 @@ fn size_bytes(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let trimmed = size.trim();
     let end = trimmed.find(|c: char| !(c.is_ascii_digit() || ".-+eE".contains(c))).unwrap_or(trimmed.len());
     let (number, unit) = trimmed.split_at(end);
-    let number: f64 = number.parse().map_err(|_| invalid())?;
+    let number = number.parse::<Numeric>().map_err(|error| match error.state() {
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE => error,
+        _ => invalid(),
+    })?;
+    number.check_limits()?;
     let power = match unit.trim().to_ascii_lowercase().as_str() {
         "" | "b" | "bytes" => 0,
         "kb" => 1,
@@ -155,11 +160,8 @@ fn size_bytes(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
                 .with_hint("Valid units are \"bytes\", \"B\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\"."));
         }
     };
-    let bytes = (number * 1024_f64.powi(power)).round();
-    if bytes.abs() > 2_f64.powi(63) {
-        return Err(Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range"));
-    }
-    #[allow(clippy::cast_possible_truncation)] // checked
-    let bytes = bytes as i64;
-    Ok(Value::Int(bytes))
+    let bytes = number.times(&Numeric::from(1024_i64.pow(power))).to_i64();
+    bytes
+        .map(Value::Int)
+        .ok_or_else(|| Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range"))
 }
