@@ -73,6 +73,8 @@ pub struct AggregateClauses {
     pub initial: Option<String>,
     pub finish: Option<ObjectName>,
     pub finish_takes_inputs: bool,
+    /// `safe` or `restricted`.
+    pub parallel: Option<String>,
 }
 
 /// A statement about a trigger.

@@ -73,7 +73,18 @@ impl Cursor<'_> {
             "finalfunc" => clauses.finish = Some(self.function_option()?),
             "stype" => clauses.state = Some(self.type_reference()?),
             "initcond" => clauses.initial = Some(self.value()?),
-            "finalfunc_extra" => clauses.finish_takes_inputs = !has_value || self.value()? != "false",
+            "finalfunc_extra" => {
+                clauses.finish_takes_inputs = !has_value
+                    || !matches!(self.value()?.to_ascii_lowercase().as_str(), "false" | "off" | "0");
+            }
+            "parallel" if has_value => {
+                let word = self.value()?.to_ascii_lowercase();
+                if !matches!(word.as_str(), "safe" | "restricted" | "unsafe") {
+                    let message = "parameter \"parallel\" must be SAFE, RESTRICTED, or UNSAFE";
+                    return Err(self.invalid_at(start, message));
+                }
+                clauses.parallel = (word != "unsafe").then_some(word);
+            }
             "basetype" if self.is("any") || self.is_quoted_any() => self.at += 1,
             "basetype" => {
                 let ty = self.type_reference()?;

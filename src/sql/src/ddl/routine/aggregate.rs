@@ -57,6 +57,7 @@ pub(super) fn define(
     }
     routine.result = finish.as_ref().map_or(state, |it| witness::generalized(it.result, &all));
     routine.volatility = RoutineVolatility::Immutable;
+    routine.parallel.clone_from(&clauses.parallel);
     routine.aggregate = Some(Box::new(Aggregate {
         transition: step.support,
         state,
