@@ -180,12 +180,15 @@ impl TableMaker {
         adopts_invalid: bool,
     ) -> Result<()> {
         let (table, constraint) = (&self.table, parent.constraint_of(index.id));
-        let existing = table.indexes.iter().find(|own| {
+        let equivalent = table.indexes.iter().filter(|own| {
             table.parent_index(own.id).is_none()
                 && (adopts_invalid || table.is_valid_index(own.id))
                 && (constraint.is_none() || table.constraint_of(own.id).is_some())
                 && is_equivalent(ctx, table, own, parent, index)
         });
+        // Keys that differ only in collations with the same order, such as "C" and "POSIX", are equivalent too.
+        let existing =
+            equivalent.min_by_key(|own| own.texts().map(|it| &it.sql).ne(index.texts().map(|it| &it.sql)));
         if let Some(own) = existing.map(|own| own.id) {
             return link_index(&mut self.table, own, parent, index.id);
         }
