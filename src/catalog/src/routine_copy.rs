@@ -13,7 +13,7 @@ pub struct RoutineCopy {
     schemas: Vec<Schema>,
     /// The text search objects that their bodies use.
     pub text_search: TextSearchCopy,
-    /// The enum types that they take or return.
+    /// The enum types that they take or return, and those that the expression names and no column of its table has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub types: Vec<Arc<UserType>>,
 }
@@ -39,6 +39,15 @@ impl RoutineCopy {
             self.types.extend(types.into_iter().map(|it| Arc::new(UserType { owner: 0, ..it.clone() })));
         }
         self.text_search.extend(text_search);
+    }
+
+    /// Adds an enum type that the expression names.
+    pub fn add_enum(&mut self, database: &Database, ty: &UserType) {
+        if self.types.iter().all(|it| it.ty.oid != ty.ty.oid) {
+            let schema = database.schemas.get(&ty.schema);
+            self.schemas.extend(schema.map(|it| Schema { owner: 0, ..Schema::clone(it) }));
+            self.types.push(Arc::new(UserType { owner: 0, ..ty.clone() }));
+        }
     }
 }
 

@@ -10,11 +10,15 @@ use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Binder, Clause, callee_of, checked_type};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
-use quiver_catalog::{Column, Index, IndexText, KeyColumn, Privileges, RoutineVolatility, Securable, Table};
+use quiver_catalog::{
+    Column, Database, Index, IndexText, KeyColumn, Privileges, RoutineVolatility, Securable, Table, UserType,
+    enum_within,
+};
 use quiver_parser::{column_name, folded};
 use quiver_pg_catalog::dependencies::Object;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{from_datafusion, is_vector_like, without_modifier};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -158,16 +162,27 @@ pub(in crate::ddl) fn stored(
         )
         .with_hint("Store the range in a generated column."));
     }
+    let has_enum = !other_enums(&ctx.txn.database(), table, &defined.needs()).is_empty();
     let (has_call, sql) = (defined.needs().iter().any(|it| matches!(it, Object::Routine(_))), defined.sql);
     let text_search = crate::ddl::text_search::copy_for(&ctx.txn.database(), &table.columns, &sql, &columns)?;
     let mut text = IndexText { sql, ty, columns, text_search, routines: None };
-    if has_call {
+    if has_call || has_enum {
         copy_routines(ctx, table, &mut text)?;
     }
     Ok(text)
 }
 
-/// Gives an expression the user-defined functions that it calls, and checks that they mean the same without a session.
+/// The enum types that an expression needs, apart from those that it can get from the columns of its table.
+fn other_enums<'d>(database: &'d Database, table: &Table, needs: &BTreeSet<Object>) -> Vec<&'d UserType> {
+    let named = needs.iter().filter_map(|it| match it {
+        Object::Type(oid) => database.enum_named_by(*oid),
+        _ => None,
+    });
+    let of_columns: Vec<u32> = table.columns.iter().filter_map(|it| enum_within(it.ty.leaf())).collect();
+    named.filter(|it| !of_columns.contains(&it.ty.oid)).collect()
+}
+
+/// Gives an expression the user-defined functions and enum types that it uses, and checks that they mean the same without a session.
 pub(in crate::ddl) fn copy_routines(
     ctx: &StatementContext<'_>,
     table: &Table,
@@ -182,13 +197,23 @@ pub(in crate::ddl) fn copy_routines(
     if binder.reads.calls(|_| true) {
         return Err(Error::unsupported("a function in an index that is no longer IMMUTABLE"));
     }
-    let copy = std::mem::take(&mut *binder.reads.compiled.lock());
-    if copy.routines.is_empty() {
+    let mut copy = std::mem::take(&mut *binder.reads.compiled.lock());
+    let (database, has_call) = (ctx.txn.database(), !copy.routines.is_empty());
+    let needs = Binder::new(ctx, &[]).define(&row_site(table), &sql)?.needs();
+    for ty in other_enums(&database, table, &needs) {
+        copy.add_enum(&database, ty);
+    }
+    if !has_call && copy.types.is_empty() {
         return Ok(());
     }
     text.routines = Some(Box::new(copy));
     match bind(&server_binder(Some(ctx.cluster.clone()), ctx.engine, table, &[text])?) {
         Ok(stored) if stored == own => Ok(()),
+        // A copy hides the objects that it lacks, such as collations, which the server's own database may have.
+        _ if !has_call => {
+            text.routines = None;
+            Ok(())
+        }
         _ => Err(Error::unsupported(
             "an index on a function that depends on the search path or on a user-defined type",
         )),

@@ -103,9 +103,9 @@ fn bind_value(ctx: &StatementContext<'_>, maker: &TableMaker, mut expr: &Expr) -
     columns.sort_unstable();
     let ty = Binder::new(ctx, &[]).type_of(&bound, &schema)?;
     let ty = if matches!(expr, Expr::Cast { .. }) { ty } else { without_modifier(&ty) };
-    let text = key::stored(ctx, &maker.table, expr, ty, columns)?;
+    let mut text = key::stored(ctx, &maker.table, expr, ty, columns)?;
     // Rows would be in the wrong partitions after the object has been altered.
-    if text.routines.is_some() {
+    if text.routines.take().is_some_and(|it| !it.routines.is_empty()) {
         return Err(Error::unsupported("a user-defined function in a partition key"));
     }
     if text.text_search.is_some() {

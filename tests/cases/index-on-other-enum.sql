@@ -1,0 +1,23 @@
+-- An index expression can name an enum type that no column of its table has.
+CREATE SCHEMA kinds;
+CREATE TYPE kinds.mood AS ENUM ('ok', 'sad');
+CREATE TABLE days (n int, good bool);
+INSERT INTO days VALUES (1, true), (2, false);
+CREATE UNIQUE INDEX ON days ((CASE WHEN good THEN 'ok'::kinds.mood END));
+INSERT INTO days VALUES (3, false);
+INSERT INTO days VALUES (4, true);
+ALTER TYPE kinds.mood ADD VALUE 'glad' BEFORE 'ok';
+ALTER TYPE kinds.mood RENAME VALUE 'ok' TO 'fine';
+ALTER TYPE kinds.mood RENAME TO feeling;
+INSERT INTO days VALUES (5, true);
+SELECT n FROM days WHERE CASE WHEN good THEN 'fine'::kinds.feeling END = 'fine';
+DROP TYPE kinds.feeling CASCADE;
+INSERT INTO days VALUES (6, true);
+BEGIN;
+CREATE TYPE state AS ENUM ('on');
+CREATE TABLE switches (up bool);
+CREATE UNIQUE INDEX ON switches ((CASE WHEN up THEN 'on'::state END));
+INSERT INTO switches VALUES (true), (false);
+COMMIT;
+INSERT INTO switches VALUES (true);
+CREATE TABLE split (up bool) PARTITION BY LIST ((CASE WHEN up THEN 'on'::state END));
