@@ -95,7 +95,6 @@ async fn change_named(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result
         Box::pin(trees.reconcile(ctx)).await?;
     }
     Box::pin(types::renew_copies(ctx, &before)).await?;
-    Box::pin(types::dropped_fields::follow(ctx, &before)).await?;
     Ok(outcome)
 }
 

@@ -2,7 +2,6 @@
 
 pub(in crate::ddl) mod composites;
 pub(in crate::ddl) mod domains;
-pub(in crate::ddl) mod dropped_fields;
 pub(in crate::ddl) mod ranges;
 pub(in crate::ddl) mod row_types;
 
