@@ -70,7 +70,7 @@ impl Ranking {
         match self {
             Ranking::Vectors(vectors) => vec![&vectors.query],
             Ranking::Words(words) => vec![&words.query],
-            Ranking::WeightedWords(sum) => sum.0.iter().map(|(_, words)| &words.query).collect(),
+            Ranking::WeightedWords(sum) => sum.terms.iter().map(|(_, words)| &words.query).collect(),
             Ranking::Fusion(fusion) => fusion
                 .rankings
                 .iter()
@@ -111,7 +111,7 @@ impl Ranking {
         match self {
             Ranking::Vectors(vectors) => vectors.describe(f, settings, has_own_indexes(vectors)),
             Ranking::Words(words) => words.describe(f, settings.is_none_or(|it| it.use_index)),
-            Ranking::WeightedWords(sum) => sum.0.iter().enumerate().try_for_each(|(at, (_, words))| {
+            Ranking::WeightedWords(sum) => sum.terms.iter().enumerate().try_for_each(|(at, (_, words))| {
                 write!(f, "{}", if at > 0 { ", " } else { "" })?;
                 words.describe(f, settings.is_none_or(|it| it.use_index))
             }),

@@ -14,8 +14,9 @@ use datafusion::common::{Column, DFSchema};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, TableScan};
+use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, LogicalPlan, Operator, TableScan};
 use quiver_base::{IndexId, TableId};
+use quiver_functions::called;
 use quiver_types::to_datafusion;
 use std::sync::Arc;
 
@@ -63,15 +64,31 @@ pub(crate) fn with_bound_scores(
     Ok(Some((bound.data()?, scorers)))
 }
 
-/// Whether a value over the columns of `inputs` is a score, or the best score of a group, wherever it has been computed.
+/// Whether a value over the columns of `inputs` is a score, wherever it has been computed. So is a value that combines scores and is
+/// zero if no text has a query word, such as a weighted sum. The answer does not depend on the values of constants, because these are
+/// parameters in a cached plan.
 fn is_score(value: &Expr, inputs: &[&LogicalPlan]) -> bool {
+    let is_part = |part: &Expr| is_score(part, inputs);
     match value {
-        Expr::Alias(alias) => is_score(&alias.expr, inputs),
-        Expr::AggregateFunction(call) if call.func.name() == "min" => is_score(&call.params.args[0], inputs),
+        Expr::Alias(alias) => is_part(&alias.expr),
+        Expr::AggregateFunction(call) => {
+            matches!(called(call.func.name()), "min" | "max" | "sum" | "avg")
+                && call.params.args.first().is_some_and(is_part)
+        }
+        // This is how a float is negated.
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Multiply, .. }) => is_part(left),
+        Expr::ScalarFunction(call) => match call.func.name() {
+            "double_precision_+" | "double_precision_-" | "least" | "greatest" => {
+                call.args.iter().all(is_part)
+            }
+            "double_precision_*" => call.args.iter().any(is_part),
+            "double_precision_/" | "coalesce" => call.args.first().is_some_and(is_part),
+            _ => is_bm25_score(value),
+        },
         Expr::Column(column) => inputs.iter().any(|input| {
             input.schema().maybe_index_of_column(column).is_some_and(|at| is_score_column(input, at))
         }),
-        other => is_bm25_score(other),
+        _ => false,
     }
 }
 

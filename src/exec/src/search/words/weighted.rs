@@ -16,9 +16,14 @@ use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{CaseExpr, IsNotNullExpr, NegativeExpr};
 use quiver_base::Result;
 
-/// The scores with their weights, which are positive.
+/// The order of a weighted sum of scores.
 #[derive(Clone, Debug)]
-pub(in crate::search) struct WeightedWords(pub(in crate::search) Vec<(f64, WordRanking)>);
+pub(in crate::search) struct WeightedWords {
+    /// The scores with their weights, which are positive.
+    pub(in crate::search) terms: Vec<(f64, WordRanking)>,
+    /// Whether the rows without a query word are left out.
+    matches_only: bool,
+}
 
 impl WeightedWords {
     /// The search for the rows of `plan`, which `pipeline` describes. It counts a NULL text as one without a query word, so the
@@ -41,18 +46,37 @@ impl WeightedWords {
             let Some((_, Ranking::Words(words))) = pipeline.ranking(order, true)? else { return Ok(None) };
             rankings.push((weight, words));
         }
-        goal.planned(pipeline, Ranking::WeightedWords(WeightedWords(rankings)), None, plan.schema()).map(Some)
+        let sum = WeightedWords { terms: rankings, matches_only: goal.matches_only };
+        goal.planned(pipeline, Ranking::WeightedWords(sum), None, plan.schema()).map(Some)
     }
 
     /// The best rows, each with its sum as its distance.
     pub(in crate::search) fn hits(&self, run: &Execution<'_>, wanted: Wanted) -> Result<Hits> {
+        if !self.matches_only {
+            return fill(self.matches(run)?, run, wanted);
+        }
+        let best = || -> Result<Option<Hits>> {
+            let mut hits = self.matches(run)?;
+            hits.keep_best_scores(wanted);
+            Ok(Some(hits))
+        };
+        // The rounds must learn that there are no further matches, or they would go on to parse all texts.
+        let hits = match &run.search.resumption {
+            Some(rounds) => rounds.repeated_round(wanted.k, best)?,
+            None => best()?,
+        };
+        Ok(hits.unwrap_or_default())
+    }
+
+    /// All rows that have a query word, in no order.
+    fn matches(&self, run: &Execution<'_>) -> Result<Hits> {
         let mut sums = Sums::default();
-        for (weight, words) in &self.0 {
+        for (weight, words) in &self.terms {
             let matches = words.hits(run, Wanted::first(usize::MAX, false))?.unwrap_or_default();
             run.reserve(matches.len())?;
             sums.add(&matches, (0..matches.len()).map(|at| weight * matches.distance(at).unwrap_or(0.0)));
         }
-        fill(sums.into_hits(), run, wanted)
+        Ok(sums.into_hits())
     }
 }
 
