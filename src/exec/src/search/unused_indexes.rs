@@ -8,6 +8,7 @@ use crate::expressions::distances::is_distance_function;
 use crate::operators::rounds::{SortedRoundsExec, TopKRoundsExec, has_volatile, is_repeatable};
 use crate::plan_nodes::{Expression, Plan, Role, role, windows_of};
 use crate::scan::CollectionScanExec;
+use crate::short_circuit::inlined;
 use crate::spill::as_planned;
 use crate::spill::join::SpillingJoinExec;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -73,7 +74,9 @@ fn scanned_table(plan: &Plan) -> Option<Arc<Table>> {
 }
 
 fn has_distance(expr: &Expression) -> bool {
-    expr.exists(|part| Ok(as_distance(part).is_some())).unwrap_or(false)
+    // The argument of an aggregate with a FILTER is inside a lazy function.
+    expr.exists(|part| Ok(as_distance(part).is_some() || inlined(part)?.is_some_and(|it| has_distance(&it))))
+        .unwrap_or(false)
 }
 
 /// Why an aggregate, a fusion or a join computes the distances of all rows.
