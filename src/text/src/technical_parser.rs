@@ -3,7 +3,7 @@
 //! A name such as `getUser_v2.rs` gives a compound token for exact matches, followed by its parts. The separators are blanks, so the
 //! tokens that are not compound cover the text, as a headline requires.
 
-use crate::characters::{is_alphanumeric, is_mark, lowercase};
+use crate::characters::{is_alphanumeric, is_cjk, is_mark, is_southeast_asian, lowercase};
 use crate::token::{Token, TokenType};
 use std::collections::VecDeque;
 
@@ -36,12 +36,11 @@ pub(crate) fn parse(text: &str) -> impl Iterator<Item = Token<'_>> {
 fn add_name<'a>(text: &'a str, tokens: &mut VecDeque<Token<'a>>) -> usize {
     let (mut end, mut words) = (0, 0);
     loop {
-        let word = &text[end..];
-        let word = &word[..word.find(|c| !is_alphanumeric(c) && !is_mark(c)).unwrap_or(word.len())];
+        let word = first_word(&text[end..]);
         add_word(word, tokens);
         (end, words) = (end + word.len(), words + 1);
-        let is_joined =
-            text[end..].strip_prefix(JOINERS).is_some_and(|next| next.starts_with(is_alphanumeric));
+        let is_joined = word.starts_with(is_in_name)
+            && text[end..].strip_prefix(JOINERS).is_some_and(|next| next.starts_with(is_in_name));
         if !is_joined || words == WORDS_MAX {
             break;
         }
@@ -49,12 +48,28 @@ fn add_name<'a>(text: &'a str, tokens: &mut VecDeque<Token<'a>>) -> usize {
         end += 1;
     }
     let ends_name =
-        |suffix: &&str| text[end..].strip_prefix(*suffix).is_some_and(|it| !it.starts_with(is_alphanumeric));
+        |suffix: &&str| text[end..].strip_prefix(*suffix).is_some_and(|it| !it.starts_with(is_in_name));
     let suffix = SUFFIXES.into_iter().find(ends_name).filter(|_| end == 1).map_or(0, str::len);
     if words > 1 || suffix > 0 {
         tokens.push_front(Token { kind: TokenType::NumHword, text: &text[..end + suffix] });
     }
     end
+}
+
+/// Whether a letter belongs to a script that puts no spaces around a name.
+fn is_unspaced(letter: char) -> bool {
+    !letter.is_ascii() && (is_cjk(letter) || is_southeast_asian(letter))
+}
+
+fn is_in_name(c: char) -> bool {
+    is_alphanumeric(c) && !is_unspaced(c)
+}
+
+/// The word with which a text begins. It also ends where a script without spaces begins or ends, as in `使用MySQL数据库`.
+fn first_word(text: &str) -> &str {
+    let has_no_spaces = text.starts_with(is_unspaced);
+    let continues = |c: char| is_mark(c) || is_alphanumeric(c) && is_unspaced(c) == has_no_spaces;
+    &text[..text.find(|c| !continues(c)).unwrap_or(text.len())]
 }
 
 /// Adds a word, and its parts if it is in camel case.
@@ -117,8 +132,16 @@ mod tests {
     }
 
     #[test]
+    fn a_name_needs_no_spaces_in_a_script_without_them() {
+        assert_eq!(terms("使用MySQL数据库"), "使 用 使用 mysql my sql 数 据 库 数据 据库");
+        assert_eq!(terms("用C++写ERR-4711错"), "用 c++ c 写 err-4711 err 4711 错");
+        assert_eq!(terms("完.main.rs-を"), "完 main.rs main rs を");
+    }
+
+    #[test]
     fn the_parts_cover_the_text() {
-        for text in ["", " a", "a.b_cD--e. C++x é\u{301}Ab", &"aB.".repeat(100), &"aB".repeat(100)] {
+        for text in ["", " a", "a.b_cD--e. 用C#写-a C++x é\u{301}Ab", &"aB.".repeat(100), &"aB".repeat(100)]
+        {
             let parts = parse(text).filter(|token| !token.kind.is_compound());
             assert_eq!(parts.map(|token| token.text).collect::<String>(), text);
         }
