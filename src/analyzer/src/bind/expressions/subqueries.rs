@@ -112,8 +112,10 @@ impl Analyzer<'_> {
             _ => self.subquery_rows(query)?,
         };
         let plan = self.only_column(query, rows)?;
-        // Most user-defined functions are volatile only by default, and a query that groups by their subquery repeats it.
-        if self.binder.reads.calls.lock().len() > calls {
+        // Most user-defined functions are volatile only by default. Their subquery stays equal to its copies where groups or the
+        // bound of a search need that.
+        let needs_equal = self.scope.matches_targets || self.scope.clause == Clause::Where;
+        if needs_equal && self.binder.reads.calls.lock().len() > calls {
             return Ok(subquery_forms::value(plan));
         }
         self.distinct_subquery(plan)
@@ -122,7 +124,8 @@ impl Analyzer<'_> {
     /// A scalar subquery. Equal ones run only once, so a volatile one that is repeated gets a name that no other has. In the
     /// clauses that refer to the select list, it has to remain equal.
     fn distinct_subquery(&mut self, plan: LogicalPlan) -> Result<Expr> {
-        let may_differ = matches!(self.scope.clause, Clause::Select | Clause::Update | Clause::Where);
+        let may_differ =
+            matches!(self.scope.clause, Clause::Select | Clause::Update | Clause::Values | Clause::Where);
         if !may_differ || quiver_exec::is_repeatable(&plan) || !plan.all_out_ref_exprs().is_empty() {
             return Ok(subquery_forms::value(plan));
         }

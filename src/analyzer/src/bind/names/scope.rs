@@ -241,6 +241,8 @@ pub(in crate::bind) struct Scope {
     pub subqueries: Vec<(Query, AnalyzedQuery)>,
     /// Its volatile scalar subqueries so far.
     pub volatile_subqueries: Vec<datafusion::logical_expr::LogicalPlan>,
+    /// Whether it has GROUP BY or DISTINCT, which match other expressions with those of its select list.
+    pub matches_targets: bool,
     /// The relations whose rows it locks.
     pub locked: Locked,
     /// The scans of these that no node of the plan locks yet.
@@ -273,6 +275,7 @@ impl Default for Scope {
             passed_aggregates: Vec::new(),
             subqueries: Vec::new(),
             volatile_subqueries: Vec::new(),
+            matches_targets: false,
             locked: Locked::default(),
             locked_scans: Vec::new(),
             whole_rows: WholeRows::default(),
