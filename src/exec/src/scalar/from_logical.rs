@@ -2,7 +2,7 @@
 
 use super::{Call, Kind, Native, Node, Scalar, arithmetic};
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator, lit};
 use quiver_base::SqlType;
 use quiver_base::numeric::Numerics;
 use quiver_functions::{PgCast, is_typed_as, operator_of};
@@ -62,7 +62,7 @@ impl Native {
                 Operator::StringConcat => Node::Strict(it.op, pair(&it.left, &it.right)?),
                 _ => return None,
             },
-            Expr::Case(case) if case.expr.is_none() => {
+            Expr::Case(case) if case.expr.as_deref().is_none_or(|operand| *operand == lit(true)) => {
                 let branches = case.when_then_expr.iter().map(|(when, then)| Some([of(when)?, of(then)?]));
                 let last = case.else_expr.iter().map(|value| Some([truth(true), of(value)?]));
                 Node::Case(branches.chain(last).collect::<Option<_>>()?)

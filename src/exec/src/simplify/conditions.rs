@@ -2,6 +2,7 @@
 
 use super::Simplifier;
 use super::comparisons::is_comparison;
+use crate::expressions::effects::varies_in_statement;
 use crate::short_circuit::{Failure, failure};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -32,11 +33,13 @@ pub(super) fn and_or_with_constant(expr: &mut Expr, _: &Simplifier) -> Result<Op
     })
 }
 
-/// `CASE 'a' WHEN x …` becomes `CASE WHEN 'a' = x …`, whose conditions can be folded.
+/// `CASE 'a' WHEN x …` becomes `CASE WHEN 'a' = x …`, whose conditions can be folded. A CASE with a volatile condition keeps its
+/// operand, because DataFusion evaluates the conditions of the second form during planning.
 pub(super) fn case_with_constant_operand(expr: &mut Expr, _: &Simplifier) -> Result<Option<Expr>> {
     let Expr::Case(case) = expr else { return Ok(None) };
     let is_constant = |value: &Expr| value.as_literal().is_some_and(|it| !it.data_type().is_nested());
-    let Some(operand) = case.expr.take_if(|it| is_constant(it)) else { return Ok(None) };
+    let is_volatile = || case.when_then_expr.iter().any(|(when, _)| varies_in_statement(when));
+    let Some(operand) = case.expr.take_if(|it| is_constant(it) && !is_volatile()) else { return Ok(None) };
     for (when, _) in &mut case.when_then_expr {
         **when = operand.as_ref().clone().eq(take(&mut **when));
     }

@@ -1,9 +1,9 @@
 //! Resolves a function call by the types of its analysed arguments, and casts the arguments to the types of the parameters.
 
 use super::{nesting, resolve, text_search, vectors};
-use crate::bind::build::{boxed, call, null};
+use crate::bind::build::{boxed, call, contains, null, subquery_of};
 use crate::bind::legacy::{as_released_decimal, numerics_by_value, of_released_decimal};
-use crate::bind::operators::choices;
+use crate::bind::operators::{choices, subscripts};
 use crate::bind::types::casts::{labelled, relabelled};
 use crate::bind::types::keys;
 use crate::bind::types::typing::{Typing, is_untyped};
@@ -11,7 +11,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Cast;
 use datafusion::logical_expr::expr::{Case, ScalarFunction};
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF, lit};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{extreme, has_key, matching_arrays, numeric_function};
 use quiver_parser::{is_lost_in_choice, needs_label};
@@ -271,11 +271,27 @@ fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<
     if value.is_volatile() && value == left {
         return choice(func, vec![left, right], typing);
     }
+    // That function compares stored forms. `(array_remove(ARRAY[value], other))[1]` also has the value once, and compares keys.
+    let is_volatile_query =
+        |part: &Expr| subquery_of(part).is_some_and(|it| !quiver_exec::is_repeatable(&it.subquery));
+    if (is_integer(&ty) || matches!(ty, SqlType::Text | SqlType::Interval(_) | SqlType::Jsonb))
+        && (quiver_exec::varies_in_statement(&value) || contains(&value, is_volatile_query))
+        && keys::bare(left.clone()) == value
+    {
+        let (item, other) = (without_modifier(&ty), keys::bare(right.clone()));
+        let others = without_modifier(&typing.of(&other)?);
+        if others == item || item == SqlType::Int8 && is_integer(&others) {
+            let array = typing.call("make_array", vec![value])?;
+            let rest = typing.call("array_remove", vec![array, typing.cast(other, &item)?])?;
+            return subscripts::item(rest, lit(1_i32), typing);
+        }
+    }
     let (left, right) = (vectors::equality_operand(left, typing)?, vectors::equality_operand(right, typing)?);
     let equal = Expr::BinaryExpr(BinaryExpr::new(Box::new(left), Operator::Eq, Box::new(right)));
     let null = typing.adapt(Expr::Literal(ScalarValue::Null, None), &ty)?;
     let case = Expr::Case(Case {
-        expr: None,
+        // The operand keeps DataFusion from evaluating the condition during planning; see `choices::case`.
+        expr: quiver_exec::varies_in_statement(&equal).then(|| boxed(lit(true))),
         when_then_expr: vec![(Box::new(Expr::IsTrue(Box::new(equal))), Box::new(null))],
         else_expr: Some(Box::new(value)),
     });

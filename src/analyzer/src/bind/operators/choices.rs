@@ -8,7 +8,7 @@ use crate::bind::types::dimensions::{differ_in_dimensions, is_multi};
 use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Case;
-use datafusion::logical_expr::{Expr, ExprSchemable};
+use datafusion::logical_expr::{Expr, ExprSchemable, lit};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{one_zero, vector_key};
 use quiver_parser::{is_lost_in_choice, needs_label};
@@ -181,6 +181,11 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
             (Ok(branches), _) => branches,
         };
     }
+    // DataFusion evaluates the conditions of a searched CASE during planning, to find out whether its result can be NULL. It does
+    // not evaluate those of `CASE true WHEN …`.
+    let is_volatile = branches.iter().any(|it| quiver_exec::varies_in_statement(&it.when))
+        && branches.iter().all(|it| matches!(typing.of(&it.when), Ok(SqlType::Bool)));
+    let expr = expr.or_else(|| is_volatile.then(|| boxed(lit(true))));
     let when_then_expr = branches.into_iter().map(|it| (boxed(it.when), boxed(it.then))).collect();
     let else_expr = otherwise.map(|(_, met)| boxed(met));
     let case = Expr::Case(Case { expr, when_then_expr, else_expr });

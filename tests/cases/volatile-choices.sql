@@ -1,0 +1,21 @@
+-- CASE, NULLIF and scalar subqueries call a volatile function as often as it is written, and never during planning.
+CREATE SEQUENCE s;
+CREATE FUNCTION drawn() RETURNS bigint LANGUAGE plpgsql AS $$ BEGIN RETURN nextval('s'); END $$;
+CREATE TABLE pairs (a bigint, b bigint);
+INSERT INTO pairs VALUES (1, 1);
+SELECT CASE WHEN nextval('s') = 0 THEN NULL ELSE 1 END;
+SELECT CASE WHEN drawn() = 0 THEN a WHEN drawn() > 0 THEN b WHEN drawn() > 0 THEN 1 / (a - 1) END FROM pairs;
+SELECT a FROM pairs WHERE CASE WHEN drawn() > 0 THEN a = b END;
+SELECT nullif(0, nextval('s'));
+SELECT currval('s');
+SELECT nullif(nextval('s') * interval '1 day', '144 hours');
+SELECT nullif(nextval('s') * interval '1 day', NULL);
+SELECT nullif(to_jsonb(drawn()), '8.0');
+SELECT nullif(to_jsonb(drawn()), '8.0');
+SELECT nullif((SELECT nextval('s')), 0);
+SELECT nullif((SELECT drawn()::text), '');
+SELECT currval('s');
+SELECT count(DISTINCT x) FROM (VALUES ((SELECT nextval('s'))), ((SELECT nextval('s')))) v (x);
+SELECT a = b FROM (SELECT (SELECT drawn()) AS a, (SELECT drawn()) AS b) p;
+UPDATE pairs SET a = (SELECT drawn()), b = (SELECT drawn()) RETURNING a = b;
+SELECT currval('s');
