@@ -256,7 +256,7 @@ impl Analyzer<'_> {
             aggregates.iter().any(|it| matches!(it, Expr::AggregateFunction(call) if call.params.distinct));
         let mut planned = Vec::with_capacity(keys.len());
         for key in keys {
-            let mut value = typing.in_one_form(key.clone())?;
+            let mut value = key.clone();
             // DataFusion's rewriting of DISTINCT aggregates loses the SQL type of a computed key.
             if has_distinct && key.try_as_col().is_none() {
                 value = call(typed_as(&typing.of(key)?), vec![value]);
@@ -273,10 +273,10 @@ impl Analyzer<'_> {
             let ty = typing.of(key)?;
             // The optimizer gives vectors their keys only in plain groups of stable values.
             let key_of = if has_sets || value.is_volatile() { equality_key } else { grouping_key };
-            if value.is_volatile() && key_of(value, &ty).is_some() {
+            if value.is_volatile() && keys::of_group(value, &ty, key_of, &typing)?.is_some() {
                 input = computed_once(input, value, &names.claim("group value"))?;
             }
-            let Some(grouped) = key_of(value, &ty) else { continue };
+            let Some(grouped) = keys::of_group(value, &ty, key_of, &typing)? else { continue };
             let first = group_value().call(vec![std::mem::replace(value, grouped)]);
             shown.push(at);
             aggregates.push(match key {

@@ -153,13 +153,13 @@ impl Analyzer<'_> {
                 let kind = if op == SetOperator::Intersect { JoinType::LeftSemi } else { JoinType::LeftAnti };
                 let (left, right) = match is_all {
                     true => (numbered(left, self.binder)?, numbered(right, self.binder)?),
-                    false => (distinct(left, self.binder)?, in_one_form(right, self.binder)?),
+                    false => (distinct(left, self.binder)?, right),
                 };
                 let (left, right) =
                     (alias(left, self.qualifier("left"))?, alias(right, self.qualifier("right"))?);
                 let outputs = columns(&left)[..names.len()].to_vec();
-                let on =
-                    row_keys(&left, equality_key).into_iter().zip(row_keys(&right, equality_key)).collect();
+                let keys_of = |plan: &LogicalPlan| row_keys(plan, equality_key, self.binder);
+                let on = keys_of(&left)?.into_iter().zip(keys_of(&right)?).collect();
                 let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNull);
                 let join = Join::try_new(left, right, on, None, kind, JoinConstraint::On, nulls, false);
                 let join = LogicalPlan::Join(join.map_err(from_datafusion)?);
@@ -181,9 +181,9 @@ fn check_equality(plan: &LogicalPlan) -> Result<()> {
 /// The rows of a plan, each with its number among the rows that equal it. No two of these are equal.
 fn numbered(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
     check_equality(&input)?;
-    let input = in_one_form(input, binder)?;
     let typing = binder.typing(input.schema().as_ref());
-    let partitions = row_keys(&input, equality_key).into_iter().map(|key| keys::with_one_zero(key, &typing));
+    let partitions =
+        row_keys(&input, equality_key, binder)?.into_iter().map(|key| keys::with_one_zero(key, &typing));
     let number =
         row_number().partition_by(partitions.collect::<Result<_>>()?).build().map_err(from_datafusion)?;
     let mut outputs = columns(&input);
@@ -194,8 +194,8 @@ fn numbered(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
 /// Removes duplicate rows from a plan.
 pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
     check_equality(&input)?;
-    let input = Arc::new(in_one_form(input, binder)?);
-    let (keys, outputs) = (row_keys(&input, grouping_key), columns(&input));
+    let input = Arc::new(input);
+    let (keys, outputs) = (row_keys(&input, grouping_key, binder)?, columns(&input));
     if keys == outputs {
         return Ok(LogicalPlan::Distinct(Distinct::All(input)));
     }
@@ -216,26 +216,11 @@ pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPla
 }
 
 /// The expressions by which the rows of a plan are compared, one for each column.
-fn row_keys(plan: &LogicalPlan, key_of: fn(&Expr, &SqlType) -> Option<Expr>) -> Vec<Expr> {
-    let key = |(at, column): (usize, Expr)| {
-        let ty = SqlType::of_field(plan.schema().field(at));
-        ty.and_then(|ty| key_of(&column, &ty)).unwrap_or(column)
+fn row_keys(plan: &LogicalPlan, key_of: keys::KeyOf, binder: &Binder) -> Result<Vec<Expr>> {
+    let typing = binder.typing(plan.schema().as_ref());
+    let key = |(at, column): (usize, Expr)| match SqlType::of_field(plan.schema().field(at)) {
+        Some(ty) => Ok(keys::of_group(&column, &ty, key_of, &typing)?.unwrap_or(column)),
+        None => Ok(column),
     };
     columns(plan).into_iter().enumerate().map(key).collect()
-}
-
-/// Normalises the rows so that equal values have the same stored form.
-fn in_one_form(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
-    if !input.schema().fields().iter().any(|field| SqlType::of_field(field) == Some(SqlType::Bpchar(None))) {
-        return Ok(input);
-    }
-    let typing = binder.typing(input.schema().as_ref());
-    let output = |(at, column)| {
-        Ok(match typing.in_one_form(column)? {
-            column @ Expr::Column(_) => column,
-            other => in_place_of(other, &input, at),
-        })
-    };
-    let outputs = columns(&input).into_iter().enumerate().map(output).collect::<Result<_>>()?;
-    project(input, outputs)
 }

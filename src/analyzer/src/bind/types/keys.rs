@@ -1,6 +1,7 @@
 //! Comparison keys for types whose stored form does not decide equality (intervals, JSON, numerics). Such values are compared,
 //! sorted and grouped by their keys, or the operation is refused.
 
+use super::casts::cast_expr;
 use super::typing::Typing;
 use crate::bind::functions::vectors;
 use datafusion::functions_aggregate::first_last::last_value_udaf;
@@ -13,7 +14,7 @@ use quiver_functions::{
     labelled_aggregate, one_zero, over_distinct_values, real_sum, windowed,
 };
 use quiver_parser::needs_label;
-use quiver_types::{is_vector_like, rounds_by_modifier, without_modifier};
+use quiver_types::{CastContext, is_vector_like, rounds_by_modifier, without_modifier};
 use std::sync::Arc;
 
 /// Returns the value that a key was computed from. Other expressions are returned unchanged.
@@ -51,6 +52,22 @@ fn keyed(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
     }
     let ty = typing.of(&expr)?;
     Ok(if has_key(&ty) { key(&ty, expr.clone()).unwrap_or(expr) } else { expr })
+}
+
+/// Returns the key by which rows are compared for equality, given a value and its type, or `None` if the value itself is.
+pub(in crate::bind) type KeyOf = fn(&Expr, &SqlType) -> Option<Expr>;
+
+/// The key that `key_of` gives. Values of `char` without a length differ in their padding, so their key is their text.
+pub(in crate::bind) fn of_group(
+    value: &Expr,
+    ty: &SqlType,
+    key_of: KeyOf,
+    typing: &Typing<'_>,
+) -> Result<Option<Expr>> {
+    if *ty != SqlType::Bpchar(None) {
+        return Ok(key_of(value, ty));
+    }
+    cast_expr(value.clone(), ty, &SqlType::Text, CastContext::Explicit, typing.style).map(Some)
 }
 
 /// Replaces sort expressions with their comparison keys.
