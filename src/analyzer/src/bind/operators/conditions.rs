@@ -127,7 +127,7 @@ fn is_other_than_zero(item: &Expr) -> bool {
 pub(in crate::bind) fn like(like: Like, escape: Option<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     match !like.case_insensitive && typing.of(&like.expr)? == SqlType::Bytea {
         true => like_of_bytes(like, escape, typing),
-        false => typing.collated_like(like_pattern(like, escape, typing)?),
+        false => Ok(Expr::Like(like_pattern(like, escape, typing)?)),
     }
 }
 

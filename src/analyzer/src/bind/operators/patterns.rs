@@ -67,7 +67,7 @@ pub(in crate::bind) fn like(
         return Ok(if negated { Expr::Not(Box::new(found)) } else { found });
     }
     let (left, right) = text_pair(typing, left, right, if fold { "~~*" } else { "~~" })?;
-    typing.collated_like(Like::new(negated, Box::new(left), Box::new(right), None, fold))
+    Ok(Expr::Like(Like::new(negated, Box::new(left), Box::new(right), None, fold)))
 }
 
 /// The variant of a pattern operator that ignores case.

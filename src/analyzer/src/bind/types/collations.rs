@@ -5,12 +5,11 @@
 
 use super::casts::literal;
 use super::typing::Typing;
-use crate::bind::clause::Clause;
 use crate::bind::context::Binder;
 use crate::bind::functions::resolve;
 use arrow::datatypes::Field;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::expr::{Like, Placeholder};
+use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -266,36 +265,6 @@ impl Typing<'_> {
         Ok((own_call(COMPARE, vec![left, right, name])?, lit(0_i32)))
     }
 
-    /// Whether case follows the rules of Turkish and Azerbaijani, which pair `i` with `İ` and `ı` with `I`. The values of indexes,
-    /// partition keys and times to live are computed without collations.
-    fn has_turkic_case(&self) -> bool {
-        let (Derivation::Implicit(collation) | Derivation::Explicit(collation)) = self.collation else {
-            return false;
-        };
-        let language = collation.language_tag().and_then(|tag| tag.split('-').next());
-        matches!(language, Some("tr" | "az"))
-            && !matches!(self.clause, Clause::IndexExpression | Clause::IndexPredicate | Clause::Expiration)
-    }
-
-    /// Calls `lower`, `upper` or `initcap` with Turkic rules. The default rules map `İ` and `ı` as those do, so these letters
-    /// take the places of `i` and `I` first.
-    fn turkic_case(&self, name: &str, value: Expr) -> Result<Expr> {
-        let translate =
-            self.binder.function("translate").ok_or_else(|| Error::internal("translate is missing"))?;
-        let value = translate.call(vec![value, text(Some("iI")), text(Some("İı"))]);
-        self.collating(&Derivation::Default).call(name, vec![value])
-    }
-
-    /// A LIKE or an ILIKE of two texts, which ignores case by the rules of the collation.
-    pub(in crate::bind) fn collated_like(&self, like: Like) -> Result<Expr> {
-        if !like.case_insensitive || !self.has_turkic_case() {
-            return Ok(Expr::Like(like));
-        }
-        let expr = Box::new(self.turkic_case("lower", *like.expr)?);
-        let pattern = Box::new(self.turkic_case("lower", *like.pattern)?);
-        Ok(Expr::Like(Like::new(like.negated, expr, pattern, like.escape_char, false)))
-    }
-
     /// Chooses among texts of a type in the order of the collation, given a way to choose among their keys by bytes.
     pub(in crate::bind) fn chosen_by_keys(
         &self,
@@ -325,13 +294,6 @@ pub(in crate::bind) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) 
             Ok(Some(text(Some(&quote_ident(defined.map_or(collation.name(), |it| &it.name))))))
         }
         ("pg_collation_for", _, [_]) => Ok(Some(text(None))),
-        ("lower" | "upper" | "initcap", _, [value]) if typing.has_turkic_case() => {
-            let value = typing.adapt(typing.settle(value.clone()), &SqlType::Text)?;
-            if !is_text(&typing.of(&value)?) {
-                return Ok(None);
-            }
-            typing.turkic_case(name, typing.cast(value, &SqlType::Text)?).map(Some)
-        }
         ("width_bucket", _, [value, thresholds]) => {
             let (ty, array) = (typing.of(value)?, typing.of(thresholds)?);
             let ty = if ty == SqlType::Unknown { array.leaf() } else { &ty };
