@@ -44,6 +44,9 @@ pub(super) struct Proposals {
     waiting_bytes: usize,
     /// The ticks for which waiters have remained since this replica lost the leadership.
     orphaned_ticks: usize,
+    /// The term of the last applied entry. No waiter has a later one, because a leader accepts proposals only after it has
+    /// applied an entry of its own term.
+    applied_term: u64,
     /// The reads that arrived since the last turn. One read-index request serves all of them.
     pub(super) new_reads: Vec<ReadWaiter>,
     read_requests: Vec<ReadIndexRequest>,
@@ -166,6 +169,13 @@ impl Group {
                 Err(displaced())
             };
             let _gone = waiter.done.send(outcome);
+        }
+        if term > mem::replace(&mut self.proposals.applied_term, term) {
+            // Terms never decrease along the log, so the remaining entries cannot commit. An idle group may never reach their
+            // indexes, and the waiters have no timeout if this replica is elected again.
+            let (lost, error) = (mem::take(&mut self.proposals.waiters), displaced());
+            self.lose(lost, &error);
+            self.membership.lose_through(u64::MAX, &error);
         }
         while let Some(at) = self.proposals.reads_at.first_entry().filter(|at| *at.key() <= index) {
             for done in at.remove() {

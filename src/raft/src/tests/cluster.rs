@@ -248,6 +248,26 @@ async fn a_deposed_leader_refuses_and_its_waiters_learn_the_truth() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proposals_beyond_the_end_of_the_next_leaders_log_are_refused() {
+    let cluster = Cluster::new(10);
+    let old = cluster.leader().await;
+    cluster.isolate(old);
+    let propose = |_| {
+        let node = cluster.node(old);
+        tokio::spawn(async move { node.propose(GROUP, bytes("orphan")).await })
+    };
+    let orphans: Vec<_> = (0..5).map(propose).collect();
+    cluster.leader_but(old).await;
+    // Nothing else is written, so the log never reaches the indexes of the later proposals.
+    cluster.network.heal();
+    for orphan in orphans {
+        let error = orphan.await.unwrap().unwrap_err();
+        assert!(error.state().is_retryable(), "certainly not applied: {error}");
+    }
+    assert!(cluster.journal(old).texts().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_quorum_the_outcome_is_unknown_after_a_while() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader().await;
