@@ -24,7 +24,7 @@ pub struct ScanShare {
     pub table: Arc<Table>,
     /// The snapshots that have the rows. A query node reads only the segments of its share, and the gateway all visible rows.
     pub snapshots: Vec<Arc<Snapshot>>,
-    /// The segments for query nodes, in the order of their shards.
+    /// The segments for query nodes, ordered by shard and part.
     segments: Vec<Segment>,
     layouts: Arc<Layouts>,
 }
@@ -129,7 +129,8 @@ impl ScanShare {
     /// The rows that are in none of the segments for query nodes.
     fn rest(&self) -> Vec<Arc<Snapshot>> {
         let narrowed = |(shard, snapshot): (usize, &Arc<Snapshot>)| {
-            let stays = |part| !self.segments.iter().any(|it| (it.shard, it.part) == (shard, part));
+            let stays =
+                |part| self.segments.binary_search_by_key(&(shard, part), |it| (it.shard, it.part)).is_err();
             snapshot.narrowed(true, stays).map(Arc::new)
         };
         self.snapshots.iter().enumerate().filter_map(narrowed).collect()
