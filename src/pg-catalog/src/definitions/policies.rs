@@ -3,7 +3,7 @@
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Value, oid, text, user_table};
 use crate::context::rows::{Cell, Rows};
-use crate::deparse::index_text::expression_text;
+use crate::deparse::index_text::policy_text;
 use crate::object_oid;
 use quiver_backends::current_role;
 use quiver_base::{Result, SqlType};
@@ -24,7 +24,7 @@ fn condition_text(context: &CatalogContext, table: &Table, condition: Option<&Po
     condition
         .map(|it| {
             crate::deparse::qualified::text_or(context, Some(table), &it.sql, |sql| {
-                expression_text(table, sql, false)
+                policy_text(context, table, sql)
             })
         })
         .into()

@@ -5,6 +5,8 @@ use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Value, oid};
 use crate::context::names::quote_ident;
 use crate::context::rows::{Cell, Rows};
+use crate::deparse::index_text::trigger_text;
+use crate::deparse::visible;
 use crate::privileges::Visibility;
 use datafusion::common::ScalarValue;
 use quiver_base::Result;
@@ -122,7 +124,7 @@ pub(crate) fn definition(context: &CatalogContext, args: Arguments<'_>) -> Resul
     let referencing =
         named.reduce(|old, new| old + &new).map(|all| format!(" REFERENCING{all}")).unwrap_or_default();
     let condition = it.condition.as_ref().map(|sql| {
-        let usual = |sql: &str| if is_pretty { sql.to_owned() } else { format!("({sql})") };
+        let usual = |sql: &str| trigger_text(context, table, sql, is_pretty);
         format!("WHEN ({}) ", crate::deparse::qualified::text_or(context, Some(table), sql, usual))
     });
     let (kind, deferral) = match it.constraint {
@@ -172,10 +174,14 @@ pub(crate) fn triggers(context: &CatalogContext, rows: &mut Rows<'_>) {
                     (other.is_before, other.is_per_row) == (it.is_before, it.is_per_row)
                         && other.events.contains(event)
                 });
+                let condition = it
+                    .condition
+                    .as_ref()
+                    .map(|sql| trigger_text(context, &table, &visible::expression(context, sql), false));
                 rows.push_all(identity(context, &table, it).chain([
                     ("event_manipulation", event.keyword().into()),
                     ("action_order", alike.filter(|other| other.name <= it.name).count().into()),
-                    ("action_condition", it.condition.as_ref().map(|sql| format!("({sql})")).into()),
+                    ("action_condition", condition.into()),
                     ("action_statement", action(context, it).into()),
                     ("action_orientation", it.level().into()),
                     ("action_timing", it.timing().into()),

@@ -1,21 +1,25 @@
 //! Prints stored expressions and queries as PostgreSQL does: casts as `(e)::type`, constants with their types, operators by their
 //! names, and everything in parentheses. Unrecognised constructs are printed as they were written.
 
+mod aliases;
+mod call_forms;
+mod conversions;
 mod queries;
 mod query_forms;
+mod relations;
+mod table_functions;
 
-pub(crate) use queries::view_text;
+pub(crate) use queries::{policy_text, trigger_text, view_text};
 
 use crate::context::names::quote_ident;
 use crate::live_columns;
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArguments, UnaryOperator, Value,
+    ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, UnaryOperator, Value,
 };
 use quiver_base::SqlType;
 use quiver_catalog::Table;
 use quiver_parser::{folded, is_always_built_in, is_type_of_postgresql, parse_expression, sql_type};
-use quiver_types::catalog::{Choice, chosen_function, chosen_operator};
+use quiver_types::catalog::{Choice, chosen_operator};
 use quiver_types::oids::{type_of_oid, type_oid};
 use quiver_types::{is_text, is_vector_like, without_modifier};
 
@@ -96,7 +100,6 @@ impl Printer<'_> {
                 simple(word.value.to_uppercase(), None)
             }
             _ if let Some(printed) = self.query_form(expr) => printed,
-            // The subqueries of a policy stay as they were written.
             Expr::InSubquery { .. } | Expr::Exists { .. } => self.boolean(quiver_parser::text_of(expr)),
             Expr::Identifier(name) => self.column(&folded(name)),
             Expr::CompoundIdentifier(parts) => self.column(&parts.last().map(folded).unwrap_or_default()),
@@ -208,7 +211,8 @@ impl Printer<'_> {
         }
     }
 
-    fn cast(&self, inner: &Expr, data_type: &DataType) -> Printed {
+    /// The printed name of a type, and the type if it is built in.
+    fn type_name(&self, data_type: &DataType) -> (String, Option<SqlType>) {
         // A user's type may have the name of a built-in one, but the types of the extension `vector` have a schema too.
         let ty = sql_type(data_type).ok().filter(|ty| is_always_built_in(data_type) || is_vector_like(ty));
         let name = match (&ty, data_type) {
@@ -225,6 +229,11 @@ impl Printer<'_> {
             (None, DataType::Custom(..) | DataType::Array(_)) => type_text(data_type),
             (None, _) => data_type.to_string().to_lowercase(),
         };
+        (name, ty)
+    }
+
+    fn cast(&self, inner: &Expr, data_type: &DataType) -> Printed {
+        let (name, ty) = self.type_name(data_type);
         if let Expr::Value(value) = inner
             && let Some(text) = untyped(&value.value)
         {
@@ -284,49 +293,6 @@ impl Printer<'_> {
         }
     }
 
-    fn call(&self, call: &Function) -> Printed {
-        let list = match &call.args {
-            FunctionArguments::List(list) => list,
-            // CURRENT_DATE and similar keywords.
-            FunctionArguments::None => return simple(call.to_string().to_uppercase(), None),
-            FunctionArguments::Subquery(_) => return simple(quiver_parser::text_of(call), None),
-        };
-        let name = call.name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default();
-        let argument = |arg: &FunctionArg| match arg {
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => self.print(expr),
-            other => simple(quiver_parser::text_of(other), None),
-        };
-        let args: Vec<Printed> = list.args.iter().map(argument).collect();
-        let (name, (parameters, ty)) = match (name.as_str(), quiver_parser::idents(&call.name).as_slice()) {
-            (_, [.., schema, _])
-                if self.scope.is_some() || !matches!(folded(schema).as_str(), "public" | "pg_catalog") =>
-            {
-                (
-                    format!("{}.{}", quote_ident(&folded(schema)), quote_ident(&name)),
-                    resolved(&args, |_| None),
-                )
-            }
-            // These are syntax rather than functions, so PostgreSQL would not accept them in quotes.
-            ("coalesce" | "greatest" | "least" | "nullif", _) => {
-                let ty = only_type(&args);
-                (name.to_uppercase(), (vec![ty.clone(); args.len()], ty))
-            }
-            (
-                "row" | "grouping" | "normalize" | "localtime" | "localtimestamp" | "current_time"
-                | "current_timestamp" | "json_object" | "json_array" | "json_arrayagg" | "json_objectagg",
-                [word],
-            ) if word.quote_style.is_none() => (name.to_uppercase(), resolved(&args, |_| None)),
-            _ => (quote_ident(&name), resolved(&args, |oids| chosen_function(&name, oids))),
-        };
-        let argument = |(arg, parameter): (&Printed, Option<SqlType>)| match (&arg.ty, parameter) {
-            (Some(SqlType::Unknown), parameter) => typed(arg, parameter.as_ref(), self.pretty),
-            (Some(SqlType::Varchar(_)), Some(SqlType::Text)) if !arg.constant => self.cast_text(arg, "text"),
-            _ => arg.text.clone(),
-        };
-        let args: Vec<String> = args.iter().zip(parameters).map(argument).collect();
-        simple(name + &self.call_clauses(call, list, &args.join(", ")), ty)
-    }
-
     fn binary(&self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Printed {
         match op {
             BinaryOperator::And | BinaryOperator::Or => {
@@ -383,9 +349,11 @@ impl Printer<'_> {
             "*" | "/" | "%" => Shape::Product,
             _ => Shape::Operator,
         };
-        let (parameters, result) = resolved(&operands, |oids| chosen_operator(op, oids));
+        let symbol = if op == "IS DISTINCT FROM" { "=" } else { op };
+        let (parameters, result) = resolved(&operands, |oids| chosen_operator(symbol, oids));
         let is_comparison = matches!(op, "=" | "<>" | "<" | "<=" | ">" | ">=" | "IS DISTINCT FROM");
         let side = |at: usize| match (&operands[at], &operands[1 - at]) {
+            (own, _) if let Some(cast) = self.implicit_cast(own, parameters[at].as_ref()) => cast,
             (own, other) if own.ty != Some(SqlType::Unknown) => {
                 let binds_first = (own.shape, shape) == (Shape::Product, Shape::Sum)
                     || at == 0 && own.shape == shape && shape != Shape::Operator;
@@ -564,6 +532,7 @@ fn typed(printed: &Printed, neighbour: Option<&SqlType>, pretty: bool) -> String
         (_, None) => printed.text.clone(),
         (_, Some(ty)) if matches!(ty.leaf(), SqlType::Record(_)) => printed.text.clone(),
         (Some(SqlType::Unknown), Some(SqlType::Char)) => format!("{}::\"char\"", printed.text),
+        (Some(SqlType::Unknown), Some(SqlType::Name)) => format!("{}::name", printed.text),
         (Some(SqlType::Unknown), Some(SqlType::Bit(_))) => format!("{}::\"bit\"", printed.text),
         (Some(SqlType::Unknown), Some(ty)) if !is_text(ty) && *ty != SqlType::Unknown => {
             format!("{}::{}", printed.text, without_modifier(ty))

@@ -1,23 +1,30 @@
 //! Lays out the query of a view as `pg_get_viewdef` does, with a line for each column, join and clause.
 
-use super::{Printed, Printer, Shape, simple, typed};
+use super::aliases::{factors, make_unique, name_of};
+use super::conversions::is_untyped;
+use super::table_functions::are_distinct;
+use super::{Printed, Printer, simple};
 use crate::context::CatalogContext;
-use crate::context::names::{quote_ident, regclass, regtype};
+use crate::context::names::{quote_ident, regtype};
 use crate::live_columns;
 use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, GroupByExpr, JoinConstraint, JoinOperator, LimitClause, NamedWindowExpr, OrderByExpr,
-    OrderByKind, Query, Select, SelectItem, SetExpr, SetQuantifier, TableAlias, TableFactor, TableWithJoins,
-    Value, Values,
+    Distinct, Expr, GroupByExpr, LimitClause, NamedWindowExpr, OrderByExpr, OrderByKind, Query, Select,
+    SelectItem, SetExpr, SetQuantifier, TableAlias, TableFactor, Value, Values,
 };
-use quiver_base::{SqlType, TableId};
-use quiver_catalog::{View, enum_within};
-use quiver_parser::{column_name, folded, idents, text_of};
+use quiver_base::{LockWait, RowLock, SqlType};
+use quiver_catalog::{Table, View, enum_within};
+use quiver_parser::{
+    LockingClause, column_name, folded, idents, is_distinct_marker, parse_expression, text_of,
+};
 
 /// The indentation of a subquery.
-const STEP: usize = 8;
+pub(super) const STEP: usize = 8;
+
+/// Precedes each line break of the layout, to tell it from one in a string. No SQL text contains it.
+const BREAK: char = '\0';
 
 /// Names, with their types if those are known. The list is empty if the names are not known either.
-type Columns = Vec<(String, Option<SqlType>)>;
+pub(super) type Columns = Vec<(String, Option<SqlType>)>;
 
 /// The text of a view's query, or `None` if it has a clause that must stay as it was written.
 pub(crate) fn view_text(
@@ -26,40 +33,62 @@ pub(crate) fn view_text(
     query: &Query,
     pretty: bool,
 ) -> Option<String> {
-    // The parser keeps some clauses as markers in other parts of the tree, and only `text_of` spells these out.
-    if text_of(query).replace('\'', "") != query.to_string().replace('\'', "") {
-        return None;
-    }
     let columns: Columns =
         view.columns.iter().map(|(name, ty)| (name.clone(), nameable(context, ty))).collect();
-    let (relations, with_queries) = (Vec::new(), Vec::new());
-    let scope = Scope {
-        context,
-        pretty,
-        indent: 0,
-        qualifies: false,
-        shows_names: true,
-        relations,
-        own: 0,
-        with_queries,
-    };
-    Some(scope.query(query, &columns)?.0)
+    let mut query = query.clone();
+    make_unique(&mut query, Vec::new());
+    Some(finished(&Scope::new(context, pretty).query(&query, &columns)?.0))
+}
+
+/// The text of a condition of a policy.
+pub(crate) fn policy_text(context: &CatalogContext, table: &Table, sql: &str) -> String {
+    condition_text(Scope::new(context, false), table, &[table.name.as_str()], sql)
+}
+
+/// The text of the WHEN condition of a trigger.
+pub(crate) fn trigger_text(context: &CatalogContext, table: &Table, sql: &str, pretty: bool) -> String {
+    condition_text(Scope::new(context, pretty), table, &["old", "new"], sql)
+}
+
+/// The text of a condition in which each of the `names` stands for a row of the table.
+fn condition_text(scope: Scope<'_>, table: &Table, names: &[&str], sql: &str) -> String {
+    let Ok(mut condition) = parse_expression(sql) else { return sql.to_owned() };
+    let names: Vec<String> = names.iter().map(|it| (*it).to_owned()).collect();
+    let columns = table_columns(scope.context, table);
+    let relations = names.iter().map(|name| (name.clone(), columns.clone())).collect();
+    make_unique(&mut condition, names);
+    finished(&Scope { relations, outdent: STEP, ..scope }.text(&condition))
+}
+
+/// Removes the marks of the line breaks, and the spaces before them.
+fn finished(text: &str) -> String {
+    text.split(BREAK).map(|line| line.trim_end_matches(' ')).collect()
+}
+
+pub(super) fn table_columns(context: &CatalogContext, table: &Table) -> Columns {
+    live_columns(table).iter().map(|it| (it.name.clone(), nameable(context, &it.ty))).collect()
 }
 
 /// The names that the expressions of one query level can refer to, and how they are printed.
 #[derive(Clone)]
 pub(super) struct Scope<'a> {
-    context: &'a CatalogContext,
-    pretty: bool,
-    indent: usize,
+    pub(super) context: &'a CatalogContext,
+    pub(super) pretty: bool,
+    pub(super) indent: usize,
+    /// How far all lines are moved to the left. The subqueries of a condition start at the margin.
+    pub(super) outdent: usize,
     /// Whether a column is written with its relation even if there is only one.
-    qualifies: bool,
+    pub(super) qualifies: bool,
     /// Whether the names of the output columns matter. Those of a subquery in an expression do not.
-    shows_names: bool,
+    pub(super) shows_names: bool,
     /// The relations of the outer levels, and from the position `own` on those of this one.
-    relations: Vec<(String, Columns)>,
-    own: usize,
-    with_queries: Vec<(String, Columns)>,
+    pub(super) relations: Vec<(String, Columns)>,
+    pub(super) own: usize,
+    pub(super) with_queries: Vec<(String, Columns)>,
+    /// Whether this is a branch of a set operation, whose strings and NULLs take their types from the other branches.
+    pub(super) is_branch: bool,
+    /// The alias of this query if it is one of WITH RECURSIVE. Its second branch can read the columns of its first.
+    pub(super) recursion: Option<TableAlias>,
 }
 
 /// An item of a select list.
@@ -77,7 +106,7 @@ pub(super) fn listed<T>(items: impl IntoIterator<Item = T>, text: impl FnMut(T) 
 
 /// A type, unless the session would find another one under its name. Constants then get no cast, and take their type from the
 /// column.
-fn nameable(context: &CatalogContext, ty: &SqlType) -> Option<SqlType> {
+pub(super) fn nameable(context: &CatalogContext, ty: &SqlType) -> Option<SqlType> {
     let is_found = |oid| regtype(context, &ty.leaf().to_string()).is_ok_and(|found| found == Some(oid));
     enum_within(ty).is_none_or(is_found).then(|| ty.clone())
 }
@@ -87,7 +116,7 @@ fn is_column(expr: &Expr) -> bool {
 }
 
 /// An alias, which also renames the first columns.
-fn aliased(alias: &TableAlias, columns: &mut Columns) -> String {
+pub(super) fn aliased(alias: &TableAlias, columns: &mut Columns) -> String {
     for (column, given) in columns.iter_mut().zip(&alias.columns) {
         column.0 = folded(&given.name);
     }
@@ -111,22 +140,45 @@ pub(super) fn sort_key(text: &str, key: &OrderByExpr) -> String {
     format!("{text}{options}")
 }
 
-impl Scope<'_> {
-    fn printer(&self) -> Printer<'_> {
+impl<'a> Scope<'a> {
+    fn new(context: &'a CatalogContext, pretty: bool) -> Self {
+        Scope {
+            context,
+            pretty,
+            indent: 0,
+            outdent: 0,
+            qualifies: false,
+            shows_names: true,
+            relations: Vec::new(),
+            own: 0,
+            with_queries: Vec::new(),
+            is_branch: false,
+            recursion: None,
+        }
+    }
+
+    pub(super) fn printer(&self) -> Printer<'_> {
         Printer { table: None, value: None, scope: Some(self), pretty: self.pretty }
     }
 
-    fn text(&self, expr: &Expr) -> String {
+    pub(super) fn text(&self, expr: &Expr) -> String {
         self.printer().print(expr).text
     }
 
     /// The start of a new line.
     pub(super) fn line(&self, spaces: usize) -> String {
-        format!("\n{}", " ".repeat(self.indent + spaces))
+        format!("{BREAK}\n{}", " ".repeat((self.indent + spaces).saturating_sub(self.outdent)))
     }
 
-    fn nested(&self, step: usize) -> Self {
-        Scope { indent: self.indent + step, qualifies: true, own: self.relations.len(), ..self.clone() }
+    pub(super) fn nested(&self, step: usize) -> Self {
+        let (indent, own) = (self.indent + step, self.relations.len());
+        Scope { indent, qualifies: true, own, is_branch: false, recursion: None, ..self.clone() }
+    }
+
+    /// Whether a name certainly means the whole row of a relation that has several columns.
+    pub(super) fn is_row(&self, name: &str) -> bool {
+        self.relations.iter().all(|(_, columns)| !columns.is_empty() && columns.iter().all(|it| it.0 != name))
+            && self.relations.iter().rfind(|it| it.0 == name).is_some_and(|it| it.1.len() > 1)
     }
 
     pub(super) fn column(&self, path: &[String]) -> Printed {
@@ -139,6 +191,13 @@ impl Scope<'_> {
                     true => simple(format!("{}.{text}", quote_ident(relation)), ty),
                     false => simple(text, ty),
                 }
+            }
+            ([relation, name], [(only, columns)])
+                if !self.qualifies
+                    && relation == only
+                    && let Some(ty) = find(columns) =>
+            {
+                simple(quote_ident(name), ty)
             }
             ([relation, _], _) => {
                 simple(text, self.relations.iter().rfind(|it| it.0 == *relation).and_then(|it| find(&it.1)?))
@@ -156,10 +215,7 @@ impl Scope<'_> {
     }
 
     /// The text of a query whose columns are to be the `wanted` ones, and the columns as it has written them.
-    fn query(mut self, query: &Query, wanted: &Columns) -> Option<(String, Columns)> {
-        if query.fetch.is_some() || !query.locks.is_empty() {
-            return None;
-        }
+    pub(super) fn query(mut self, query: &Query, wanted: &Columns) -> Option<(String, Columns)> {
         let mut text = self.with_clause(query)?;
         let keys = match query.order_by.as_ref().map(|it| &it.kind) {
             Some(OrderByKind::Expressions(keys)) => keys.as_slice(),
@@ -180,12 +236,69 @@ impl Scope<'_> {
             let keys: Vec<String> = keys.iter().map(position).collect::<Option<_>>()?;
             text += &format!("{}ORDER BY {}", self.line(2), keys.join(", "));
         }
-        if let Some(clause) = &query.limit_clause {
-            let LimitClause::LimitOffset { limit, offset, .. } = clause else { return None };
-            text.extend(offset.iter().map(|it| format!("{}OFFSET {}", self.line(1), self.text(&it.value))));
-            text.extend(limit.iter().map(|it| format!("{}LIMIT {}", self.line(1), self.text(it))));
-        }
+        text += &self.limits(query)?;
+        text += &self.locks(query);
         Some((text, columns))
+    }
+
+    fn limits(&self, query: &Query) -> Option<String> {
+        let (limit, offset) = match &query.limit_clause {
+            Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref()),
+            Some(LimitClause::OffsetCommaLimit { .. }) => return None,
+            None => (None, None),
+        };
+        let limit = match &query.fetch {
+            Some(fetch) if fetch.percent => return None,
+            Some(fetch) => {
+                // The parser keeps the count of WITH TIES as a LIMIT.
+                let count =
+                    fetch.quantity.as_ref().or(limit).map_or_else(|| "1".to_owned(), |it| self.text(it));
+                Some(match fetch.with_ties {
+                    true => format!("FETCH FIRST ({count}) ROWS WITH TIES"),
+                    false => format!("LIMIT {count}"),
+                })
+            }
+            None => limit.map(|it| format!("LIMIT {}", self.text(it))),
+        };
+        let offset = offset.map(|it| format!("OFFSET {}", self.text(&it.value)));
+        Some(offset.into_iter().chain(limit).map(|it| self.line(1) + &it).collect())
+    }
+
+    /// The locking clauses, with a line for each locked relation.
+    fn locks(&self, query: &Query) -> String {
+        let mut text = String::new();
+        for clause in query.locks.iter().map(LockingClause::of) {
+            let strength = match clause.lock {
+                RowLock::KeyShare => "KEY SHARE",
+                RowLock::Share => "SHARE",
+                RowLock::NoKeyUpdate => "NO KEY UPDATE",
+                _ => "UPDATE",
+            };
+            let wait = match clause.wait {
+                LockWait::Block => "",
+                LockWait::Skip => " SKIP LOCKED",
+                LockWait::Fail => " NOWAIT",
+            };
+            let names = clause.of.map(|it| vec![folded(&it)]).or_else(|| self.table_names(&query.body));
+            let targets: Vec<String> = match names {
+                Some(names) => names.iter().map(|it| format!(" OF {}", quote_ident(it))).collect(),
+                None => vec![String::new()],
+            };
+            text.extend(targets.iter().map(|of| format!("{}FOR {strength}{of}{wait}", self.line(1))));
+        }
+        text
+    }
+
+    /// The names of a query's relations, if all of them are stored ones that a locking clause can name.
+    fn table_names(&self, body: &SetExpr) -> Option<Vec<String>> {
+        let SetExpr::Select(select) = body else { return None };
+        let is_stored = |factor: &TableFactor| {
+            matches!(factor, TableFactor::Table { name, args: None, .. }
+                if !idents(name).iter().any(|name| self.with_queries.iter().any(|it| it.0 == folded(name))))
+        };
+        let names: Vec<String> =
+            factors(&select.from).map(|it| name_of(it).filter(|_| is_stored(it))).collect::<Option<_>>()?;
+        (!names.is_empty() && are_distinct(&names)).then_some(names)
     }
 
     fn with_clause(&mut self, query: &Query) -> Option<String> {
@@ -195,8 +308,9 @@ impl Scope<'_> {
         }
         let mut items = Vec::new();
         for named in &with.cte_tables {
-            let (text, mut columns) =
-                Scope { shows_names: true, ..self.nested(STEP) }.query(&named.query, &Vec::new())?;
+            let recursion = (with.recursive && named.query.with.is_none()).then(|| named.alias.clone());
+            let (text, mut columns) = Scope { shows_names: true, recursion, ..self.nested(STEP) }
+                .query(&named.query, &Vec::new())?;
             let (alias, line) = (aliased(&named.alias, &mut columns), self.line(STEP));
             let materialized = named.materialized.as_ref().map(|it| format!("{it} ")).unwrap_or_default();
             items.push(format!("{alias} AS {materialized}({line}{text}{line})"));
@@ -210,7 +324,7 @@ impl Scope<'_> {
         ))
     }
 
-    fn body(self, body: &SetExpr, wanted: &Columns, keys: &[OrderByExpr]) -> Option<(String, Columns)> {
+    fn body(mut self, body: &SetExpr, wanted: &Columns, keys: &[OrderByExpr]) -> Option<(String, Columns)> {
         match body {
             SetExpr::Select(select) => self.select(select, wanted, keys),
             SetExpr::Values(values) => Some(self.values(values))
@@ -226,19 +340,13 @@ impl Scope<'_> {
                 };
                 let (left, right) = (unwrapped(left), unwrapped(right));
                 let is_chain = matches!(left, SetExpr::SetOperation { op: own, set_quantifier: its, .. } if (own, its) == (op, set_quantifier));
-                let branch = |side: &SetExpr, is_chain: bool, shows_names: bool| {
-                    let is_nested = !is_chain && matches!(side, SetExpr::SetOperation { .. });
-                    let scope = Scope { shows_names, ..self.nested(if is_nested { STEP } else { 0 }) };
-                    let (text, columns) = scope.body(side, wanted, &[])?;
-                    Some(match is_nested {
-                        true => {
-                            (format!("({}{text}{})", self.line(STEP), self.line(0)), columns, " ".to_owned())
-                        }
-                        false => (text, columns, self.line(0)),
-                    })
-                };
-                let (left, mut columns, before) = branch(left, is_chain, self.shows_names)?;
-                let (right, others, after) = branch(right, false, !wanted.is_empty())?;
+                let (left, mut columns, before) = self.branch(left, wanted, is_chain, self.shows_names)?;
+                if let Some(alias) = self.recursion.take() {
+                    let mut own = columns.clone();
+                    aliased(&alias, &mut own);
+                    self.with_queries.push((folded(&alias.name), own));
+                }
+                let (right, others, after) = self.branch(right, wanted, false, !wanted.is_empty())?;
                 for (at, (_, ty)) in columns.iter_mut().enumerate() {
                     ty.take_if(|ty| others.get(at).and_then(|it| it.1.as_ref()) != Some(ty));
                 }
@@ -248,29 +356,41 @@ impl Scope<'_> {
         }
     }
 
+    /// One side of a set operation, its columns, and the space between it and the operator.
+    fn branch(
+        &self,
+        side: &SetExpr,
+        wanted: &Columns,
+        is_chain: bool,
+        shows_names: bool,
+    ) -> Option<(String, Columns, String)> {
+        let is_nested = !is_chain && matches!(side, SetExpr::SetOperation { .. });
+        let scope = Scope { shows_names, is_branch: true, ..self.nested(if is_nested { STEP } else { 0 }) };
+        let (text, columns) = scope.body(side, wanted, &[])?;
+        Some(match is_nested {
+            true => (format!("({}{text}{})", self.line(STEP), self.line(0)), columns, " ".to_owned()),
+            false => (text, columns, self.line(0)),
+        })
+    }
+
     fn values(&self, values: &Values) -> (String, Columns) {
-        let rows: Vec<Vec<Printed>> = values
-            .rows
-            .iter()
-            .map(|row| row.content.iter().map(|it| self.printer().print(it)).collect())
-            .collect();
-        let column = |(at, first): (usize, &Printed)| {
-            let ty = first
-                .ty
-                .clone()
-                .filter(|_| rows.iter().all(|row| row.get(at).is_some_and(|it| it.ty == first.ty)));
-            (
-                format!("column{}", at + 1),
-                ty.map(|ty| if ty == SqlType::Unknown { SqlType::Text } else { ty }),
-            )
-        };
-        let columns: Columns = rows.first().into_iter().flatten().enumerate().map(column).collect();
-        let item =
-            |(at, value)| typed(value, columns.get::<usize>(at).and_then(|it| it.1.as_ref()), self.pretty);
-        let text = listed(&rows, |row| {
-            format!("({})", row.iter().enumerate().map(item).collect::<Vec<_>>().join(","))
-        });
-        (format!(" VALUES {text}"), columns)
+        let printer = self.printer();
+        let width = values.rows.first().map_or(0, |row| row.content.len());
+        let (mut rows, mut columns) = (vec![Vec::<String>::new(); values.rows.len()], Columns::new());
+        for at in 0..width {
+            let items: Vec<Printed> = values
+                .rows
+                .iter()
+                .filter_map(|row| row.content.get(at))
+                .map(|it| printer.print(it))
+                .collect();
+            let ty = printer.common_type(&items);
+            for (row, item) in rows.iter_mut().zip(&items) {
+                row.push(printer.labelled(item, ty.as_ref()));
+            }
+            columns.push((format!("column{}", at + 1), ty));
+        }
+        (format!(" VALUES {}", listed(&rows, |row| format!("({})", row.join(",")))), columns)
     }
 
     fn select(
@@ -297,7 +417,7 @@ impl Scope<'_> {
         };
         for (at, Output { expr, name, value, .. }) in outputs.iter().enumerate() {
             let space = match at {
-                _ if value.text.starts_with('\n') => String::new(),
+                _ if value.text.starts_with(BREAK) => String::new(),
                 0 => " ".to_owned(),
                 _ => self.line(4),
             };
@@ -310,11 +430,13 @@ impl Scope<'_> {
             NamedWindowExpr::WindowSpec(window) => format!("{} AS {}", it.0, self.printer().window(window)),
             NamedWindowExpr::NamedWindow(_) => it.to_string(),
         });
-        let groups: Vec<String> = groups.iter().map(|it| self.group(it, &outputs)).collect::<Option<_>>()?;
+        let distinct = if groups.iter().any(is_distinct_marker) { "DISTINCT " } else { "" };
+        let groups = groups.iter().filter(|it| !is_distinct_marker(it));
+        let groups: Vec<String> = groups.map(|it| self.group(it, &outputs)).collect::<Option<_>>()?;
         for (spaces, word, clause) in [
             (3, "FROM", from.join(&format!(",{}", self.line(4)))),
             (2, "WHERE", listed(&select.selection, |it| self.text(it))),
-            (2, "GROUP BY", groups.join(", ")),
+            (2, "GROUP BY", format!("{distinct}{}", groups.join(", "))),
             (1, "HAVING", listed(&select.having, |it| self.text(it))),
             (2, "WINDOW", windows),
             (2, "ORDER BY", listed(keys, |it| sort_key(&self.key(&it.expr, &outputs), it))),
@@ -341,8 +463,13 @@ impl Scope<'_> {
             _ => return None,
         };
         let mut value = self.printer().print(expr);
-        if value.ty == Some(SqlType::Unknown) {
-            value.text = typed(&value, wanted.and_then(|it| it.1.as_ref()), self.pretty);
+        if is_untyped(&value) {
+            let ty = match wanted {
+                Some((_, ty)) => ty.clone(),
+                None => (self.shows_names && !self.is_branch).then_some(SqlType::Text),
+            };
+            value.text = self.printer().labelled(&value, ty.as_ref());
+            value.ty = ty;
         }
         Some(Output { expr, name: wanted.map_or_else(|| written.clone(), |it| it.0.clone()), written, value })
     }
@@ -371,7 +498,30 @@ impl Scope<'_> {
     fn group(&self, key: &Expr, outputs: &[Output<'_>]) -> Option<String> {
         let own = &self.relations[self.own..];
         let is_input = |name: String| own.iter().flat_map(|it| &it.1).any(|it| it.0 == name);
+        let sets = |sets: &[Vec<Expr>], is_enclosed: bool| -> Option<String> {
+            let set = |set: &Vec<Expr>| -> Option<String> {
+                let keys: Vec<String> =
+                    set.iter().map(|it| self.group(it, outputs)).collect::<Option<_>>()?;
+                Some(if is_enclosed || keys.len() != 1 {
+                    format!("({})", keys.join(", "))
+                } else {
+                    keys.join(", ")
+                })
+            };
+            Some(sets.iter().map(set).collect::<Option<Vec<_>>>()?.join(", "))
+        };
+        let are_inputs = |sets: &[Vec<Expr>]| {
+            sets.iter().flatten().all(|it| match it {
+                Expr::Identifier(name) => is_input(folded(name)),
+                other => is_column(other),
+            })
+        };
         match key {
+            Expr::Rollup(all) if are_inputs(all) => Some(format!("ROLLUP({})", sets(all, false)?)),
+            Expr::Cube(all) if are_inputs(all) => Some(format!("CUBE({})", sets(all, false)?)),
+            Expr::GroupingSets(all) if are_inputs(all) => {
+                Some(format!("GROUPING SETS ({})", sets(all, true)?))
+            }
             Expr::Identifier(name) if is_input(folded(name)) => Some(self.text(key)),
             Expr::Identifier(_) if own.iter().all(|it| !it.1.is_empty()) => Some(self.key(key, outputs)),
             // These may name output columns.
@@ -383,110 +533,6 @@ impl Scope<'_> {
             Expr::Nested(inner) => self.group(inner, outputs),
             _ => Some(self.key(key, outputs)),
         }
-    }
-
-    /// An item of FROM with its joins. Its relations enter the scope.
-    fn joined(&mut self, item: &TableWithJoins) -> Option<(String, Columns)> {
-        let (mut text, mut columns) = self.relation(&item.relation)?;
-        for join in &item.joins {
-            let (mut right, others) = self.relation(&join.relation)?;
-            if self.pretty && matches!(join.relation, TableFactor::NestedJoin { alias: None, .. }) {
-                right = format!("({right})");
-            }
-            let (kind, constraint) = match &join.join_operator {
-                JoinOperator::Join(it) | JoinOperator::Inner(it) | JoinOperator::CrossJoin(it) => ("", it),
-                JoinOperator::Left(it) | JoinOperator::LeftOuter(it) => ("LEFT ", it),
-                JoinOperator::Right(it) | JoinOperator::RightOuter(it) => ("RIGHT ", it),
-                JoinOperator::FullOuter(it) => ("FULL ", it),
-                _ => return None,
-            };
-            let is_known = !columns.is_empty() && !others.is_empty();
-            let merged: Vec<String> = match constraint {
-                JoinConstraint::Using(names) => names.iter().flat_map(idents).map(|it| folded(&it)).collect(),
-                JoinConstraint::Natural if !is_known => return None,
-                JoinConstraint::Natural => columns
-                    .iter()
-                    .map(|it| it.0.clone())
-                    .filter(|name| others.iter().any(|it| it.0 == *name))
-                    .collect(),
-                _ => Vec::new(),
-            };
-            text += &self.line(5);
-            text += &match constraint {
-                JoinConstraint::On(on) if self.pretty => format!("{kind}JOIN {right} ON {}", self.text(on)),
-                JoinConstraint::On(on) => format!("{kind}JOIN {right} ON ({})", self.text(on)),
-                _ if !merged.is_empty() => {
-                    format!("{kind}JOIN {right} USING ({})", listed(&merged, |it| quote_ident(it)))
-                }
-                _ if kind.is_empty() => format!("CROSS JOIN {right}"),
-                _ => format!("{kind}JOIN {right} ON TRUE"),
-            };
-            text = self.printer().wrapped(text, None, Shape::Simple).text;
-            let rest = columns.into_iter().chain(others).filter(|it| !merged.contains(&it.0));
-            columns =
-                merged.iter().map(|name| (name.clone(), None)).chain(rest).filter(|_| is_known).collect();
-        }
-        Some((text, columns))
-    }
-
-    fn relation(&mut self, factor: &TableFactor) -> Option<(String, Columns)> {
-        let (mut text, mut name, mut columns, alias) = match factor {
-            TableFactor::Table { name, args: None, alias, version: None, sample: None, .. } => {
-                let path: Vec<String> = idents(name).iter().map(folded).collect();
-                let text = path.iter().map(|it| quote_ident(it)).collect::<Vec<_>>().join(".");
-                let named = self.with_queries.iter().rfind(|it| path == std::slice::from_ref(&it.0));
-                let columns = named.map(|it| it.1.clone()).or_else(|| self.stored_columns(&text));
-                (text, path.last()?.clone(), columns.unwrap_or_default(), alias)
-            }
-            TableFactor::Derived { lateral, subquery, alias, sample: None } => {
-                let mut scope = Scope { shows_names: true, ..self.nested(STEP) };
-                if !lateral {
-                    scope.relations.truncate(self.own);
-                    scope.own = self.own;
-                }
-                let (text, columns) = scope.query(subquery, &Vec::new())?;
-                (format!("{}({text})", if *lateral { "LATERAL " } else { "" }), String::new(), columns, alias)
-            }
-            TableFactor::NestedJoin { table_with_joins, alias: None } => {
-                return self.joined(table_with_joins);
-            }
-            TableFactor::NestedJoin { table_with_joins, alias } => {
-                self.qualifies = true;
-                let (text, columns) = self.clone().joined(table_with_joins)?;
-                (if self.pretty { format!("({text})") } else { text }, String::new(), columns, alias)
-            }
-            TableFactor::Table { alias, .. }
-            | TableFactor::Function { alias, .. }
-            | TableFactor::UNNEST { alias, .. } => {
-                self.relations
-                    .push((alias.as_ref().map(|it| folded(&it.name)).unwrap_or_default(), Vec::new()));
-                return Some((text_of(factor), Vec::new()));
-            }
-            _ => return None,
-        };
-        if let Some(alias) = alias {
-            text += &format!(" {}", aliased(alias, &mut columns));
-            name = folded(&alias.name);
-        }
-        self.relations.push((name, columns.clone()));
-        Some((text, columns))
-    }
-
-    fn stored_columns(&self, name: &str) -> Option<Columns> {
-        let context = self.context;
-        let (database, id) = (&context.database, TableId(regclass(context, name).ok()??));
-        Some(match database.tables.get(&id) {
-            Some(table) => {
-                live_columns(table).iter().map(|it| (it.name.clone(), nameable(context, &it.ty))).collect()
-            }
-            None => database
-                .views
-                .get(&id)?
-                .columns
-                .iter()
-                .map(|(name, ty)| (name.clone(), nameable(context, ty)))
-                .collect(),
-        })
     }
 }
 
