@@ -202,6 +202,10 @@ pub(super) struct Accept {}
 pub(crate) struct Failure {
     state: String,
     message: String,
+    #[serde(default)]
+    detail: Option<String>,
+    #[serde(default)]
+    hint: Option<String>,
 }
 
 impl Failure {
@@ -213,15 +217,41 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
+        let bounded = |text: &str| bounded_field(text).into_owned();
         Failure {
             state: error.state().code().to_owned(),
-            message: bounded_field(error.message()).into_owned(),
+            message: bounded(error.message()),
+            detail: error.detail().map(bounded),
+            hint: error.hint().map(bounded),
         }
     }
 }
 
 impl From<Failure> for Error {
-    fn from(failure: Failure) -> Error {
-        Error::new(SqlState::of_code(&failure.state).unwrap_or(SqlState::INTERNAL_ERROR), failure.message)
+    fn from(Failure { state, message, detail, hint }: Failure) -> Error {
+        let mut error = Error::new(SqlState::of_code(&state).unwrap_or(SqlState::INTERNAL_ERROR), message);
+        if let Some(detail) = detail {
+            error = error.with_detail(detail);
+        }
+        if let Some(hint) = hint {
+            error = error.with_hint(hint);
+        }
+        error
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_reaches_another_node_with_its_detail_and_hint() {
+        let state = SqlState::INVALID_TEXT_REPRESENTATION;
+        let sent = Failure::from(Error::new(state, "what").with_detail("why").with_hint("how"));
+        let bytes = rmp_serde::to_vec_named(&sent).unwrap();
+        let error = Error::from(rmp_serde::from_slice::<Failure>(&bytes).unwrap());
+        assert_eq!((error.state(), error.message()), (state, "what"));
+        assert_eq!((error.detail(), error.hint()), (Some("why"), Some("how")));
     }
 }
