@@ -1,9 +1,9 @@
--- A system column needs SELECT on the whole table, and a write that reads one is subject to the SELECT policies.
+-- A system column needs a SELECT privilege, and a write that reads one is subject to the SELECT policies.
 CREATE ROLE system_column_reader;
 CREATE TABLE t (a int PRIMARY KEY, b int);
 INSERT INTO t VALUES (1, 1), (2, 2);
 CREATE VIEW places AS SELECT a, ctid AS place FROM t;
-GRANT SELECT (a, b), INSERT, UPDATE, DELETE ON t TO system_column_reader;
+GRANT INSERT, UPDATE, DELETE ON t TO system_column_reader;
 GRANT SELECT (place) ON places TO system_column_reader;
 SET ROLE system_column_reader;
 SELECT count(ctid) FROM t;
@@ -11,10 +11,13 @@ SELECT count(t.xmin) FROM t;
 SELECT count(xmax) FROM t;
 SELECT count(*) FROM t WHERE EXISTS (SELECT WHERE t.tableoid > 0);
 UPDATE t SET b = 0 WHERE ctid IS NULL;
-DELETE FROM t WHERE a = 0 RETURNING xmin;
-INSERT INTO t VALUES (1, 1) ON CONFLICT (a) DO UPDATE SET b = 1 RETURNING xmax = 0;
-SELECT count(*), count(t) FROM t;
+DELETE FROM t RETURNING xmin;
+INSERT INTO t VALUES (3, 3) RETURNING xmax = 0;
 SELECT count(place) FROM places;
+RESET ROLE;
+GRANT SELECT (a, b) ON t TO system_column_reader;
+SET ROLE system_column_reader;
+SELECT count(*), count(t) FROM t;
 BEGIN;
 DECLARE c CURSOR FOR SELECT a FROM t WHERE a = 1 FOR UPDATE;
 FETCH c;

@@ -13,7 +13,7 @@ use quiver_pg_catalog::live_columns;
 use quiver_pg_catalog::privileges::{require_function, require_sequence_value, require_system_relation};
 use std::sync::Arc;
 
-/// The position that stands for any system column. These have no privileges of their own, and need that of the whole table.
+/// The position that stands for any system column. These have no privileges of their own, and need that of any other column.
 const SYSTEM_COLUMN: usize = usize::MAX;
 
 /// The privileges and policies that a statement depends on. All binders of the statement share them.
@@ -147,9 +147,6 @@ impl RelationUse {
         ];
         for (positions, privilege) in by_columns {
             let Some(positions) = positions else { continue };
-            if positions.contains(&SYSTEM_COLUMN) {
-                access.require(Securable::Relation(id), privilege)?;
-            }
             // The columns that locate a row come after the table's own, and need no privilege.
             let named: Vec<ColumnId> = positions.iter().filter_map(|at| columns.get(*at).copied()).collect();
             access.require_on_columns(id, &named, privilege)?;
