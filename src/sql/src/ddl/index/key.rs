@@ -199,7 +199,7 @@ pub(in crate::ddl) fn copy_routines(
     }
     let mut copy = std::mem::take(&mut *binder.reads.compiled.lock());
     let (database, has_call) = (ctx.txn.database(), !copy.routines.is_empty());
-    let needs = Binder::new(ctx, &[]).define(&row_site(table), &sql)?.needs();
+    let needs = Binder::new(ctx, &[]).resolve(&row_site(table), &sql)?.needs();
     for ty in other_enums(&database, table, &needs) {
         copy.add_enum(&database, ty);
     }
