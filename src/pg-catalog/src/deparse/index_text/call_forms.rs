@@ -61,14 +61,14 @@ impl Printer<'_> {
         if let ("btrim", [only], Some(_)) = (word.as_str(), args.as_slice(), self.scope) {
             return simple(format!("TRIM(BOTH FROM {})", self.labelled(only, parameters[0].as_ref())), ty);
         }
-        let args = self.arguments(&args[..list.args.len()], parameters);
-        simple(name + &self.call_clauses(call, list, &args), ty)
+        let texts = self.arguments(&args[..list.args.len()], parameters);
+        simple(name + &self.call_clauses(call, list, &args, &texts), ty)
     }
 
     /// A call without the clauses of an aggregate.
     pub(super) fn plain_call(&self, name: &ObjectName, args: &[Printed]) -> Printed {
         let (name, (parameters, ty)) = self.callee(name, args);
-        simple(format!("{name}({})", self.arguments(args, parameters)), ty)
+        simple(format!("{name}({})", self.arguments(args, parameters).join(", ")), ty)
     }
 
     pub(super) fn argument(&self, arg: &FunctionArg) -> Printed {
@@ -78,14 +78,14 @@ impl Printer<'_> {
         }
     }
 
-    fn arguments(&self, args: &[Printed], parameters: Vec<Option<SqlType>>) -> String {
+    fn arguments(&self, args: &[Printed], parameters: Vec<Option<SqlType>>) -> Vec<String> {
         let argument = |(arg, parameter): (&Printed, Option<SqlType>)| match (&arg.ty, parameter) {
             (_, parameter) if self.scope.is_some() => self.converted(arg, parameter.as_ref()),
             (Some(SqlType::Unknown), parameter) => typed(arg, parameter.as_ref(), self.pretty),
             (Some(SqlType::Varchar(_)), Some(SqlType::Text)) if !arg.constant => self.cast_text(arg, "text"),
             _ => arg.text.clone(),
         };
-        args.iter().zip(parameters).map(argument).collect::<Vec<_>>().join(", ")
+        args.iter().zip(parameters).map(argument).collect()
     }
 
     /// The printed name of the function that takes these arguments, and its types.

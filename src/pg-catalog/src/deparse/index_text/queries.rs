@@ -9,13 +9,14 @@ use crate::context::names::{quote_ident, regtype};
 use crate::live_columns;
 use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, GroupByExpr, LimitClause, NamedWindowExpr, OrderByExpr, OrderByKind, Query, Select,
-    SelectItem, SetExpr, SetQuantifier, TableAlias, TableFactor, Value, Values,
+    SelectItem, SetExpr, SetQuantifier, TableAlias, TableFactor, Value, Values, visit_expressions,
 };
 use quiver_base::{LockWait, RowLock, SqlType};
 use quiver_catalog::{Table, View, enum_within};
 use quiver_parser::{
     LockingClause, column_name, folded, idents, is_distinct_marker, parse_expression, text_of,
 };
+use std::ops::ControlFlow;
 
 /// The indentation of a subquery.
 pub(super) const STEP: usize = 8;
@@ -113,6 +114,19 @@ pub(super) fn nameable(context: &CatalogContext, ty: &SqlType) -> Option<SqlType
 
 fn is_column(expr: &Expr) -> bool {
     matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+}
+
+/// Whether a key of GROUP BY is a position or a list of keys.
+fn is_position_or_list(key: &Expr) -> bool {
+    matches!(
+        key,
+        Expr::Value(_)
+            | Expr::Nested(_)
+            | Expr::Tuple(_)
+            | Expr::Rollup(_)
+            | Expr::Cube(_)
+            | Expr::GroupingSets(_)
+    )
 }
 
 /// An alias, which also renames the first columns.
@@ -502,18 +516,18 @@ impl<'a> Scope<'a> {
             let set = |set: &Vec<Expr>| -> Option<String> {
                 let keys: Vec<String> =
                     set.iter().map(|it| self.group(it, outputs)).collect::<Option<_>>()?;
-                Some(if is_enclosed || keys.len() != 1 {
-                    format!("({})", keys.join(", "))
-                } else {
-                    keys.join(", ")
-                })
+                // The parser takes a leading parenthesis, as in `(a)::text`, for that of a whole list.
+                let is_bare = !is_enclosed
+                    && matches!((set.as_slice(), keys.as_slice()), ([key], [text])
+                    if !text.starts_with('(') || matches!(key, Expr::Function(_) | Expr::BinaryOp { .. }));
+                Some(if is_bare { keys.join(", ") } else { format!("({})", keys.join(", ")) })
             };
             Some(sets.iter().map(set).collect::<Option<Vec<_>>>()?.join(", "))
         };
         let are_inputs = |sets: &[Vec<Expr>]| {
             sets.iter().flatten().all(|it| match it {
                 Expr::Identifier(name) => is_input(folded(name)),
-                other => is_column(other),
+                other => !is_position_or_list(other),
             })
         };
         match key {
@@ -524,12 +538,20 @@ impl<'a> Scope<'a> {
             }
             Expr::Identifier(name) if is_input(folded(name)) => Some(self.text(key)),
             Expr::Identifier(_) if own.iter().all(|it| !it.1.is_empty()) => Some(self.key(key, outputs)),
-            // These may name output columns.
+            // These may name output columns. An expression as it was written might not match its printed form in the select list.
             Expr::Identifier(_)
             | Expr::Rollup(_)
             | Expr::Cube(_)
             | Expr::GroupingSets(_)
-            | Expr::Tuple(_) => outputs.iter().all(|it| it.name == it.written).then(|| text_of(key)),
+            | Expr::Tuple(_) => {
+                let has_only_names =
+                    visit_expressions(key, |it| match is_column(it) || is_position_or_list(it) {
+                        true => ControlFlow::Continue(()),
+                        false => ControlFlow::Break(()),
+                    })
+                    .is_continue();
+                (has_only_names && outputs.iter().all(|it| it.name == it.written)).then(|| text_of(key))
+            }
             Expr::Nested(inner) => self.group(inner, outputs),
             _ => Some(self.key(key, outputs)),
         }

@@ -188,14 +188,32 @@ impl Printer<'_> {
         format!("ORDER BY {}", listed(keys, |it| sort_key(&self.key(&it.expr), it)))
     }
 
-    /// The parentheses of a call around its printed arguments, with the clauses of an aggregate or a window function.
-    pub(super) fn call_clauses(&self, call: &Function, list: &FunctionArgumentList, args: &str) -> String {
+    /// The parentheses of a call around its arguments, with the clauses of an aggregate or a window function. `texts` are the
+    /// arguments with their implicit casts.
+    pub(super) fn call_clauses(
+        &self,
+        call: &Function,
+        list: &FunctionArgumentList,
+        args: &[Printed],
+        texts: &[String],
+    ) -> String {
+        // With DISTINCT, each sort key must be one of the arguments, so it gets the same cast.
+        let key = |expr: &Expr| {
+            let own = self.print(expr).text;
+            match args.iter().zip(texts).find(|(arg, text)| arg.text == own && **text != own) {
+                Some((_, cast)) if self.pretty => format!("({cast})"),
+                Some((_, cast)) => cast.clone(),
+                None => self.key(expr),
+            }
+        };
         let distinct = list.duplicate_treatment.map(|it| format!("{it} ")).unwrap_or_default();
         let inner = list.clauses.iter().map(|clause| match clause {
-            FunctionArgumentClause::OrderBy(keys) => format!(" {}", self.order_by(keys)),
+            FunctionArgumentClause::OrderBy(keys) => {
+                format!(" ORDER BY {}", listed(keys, |it| sort_key(&key(&it.expr), it)))
+            }
             other => format!(" {}", text_of(other)),
         });
-        let mut text = format!("({distinct}{args}{})", inner.collect::<String>());
+        let mut text = format!("({distinct}{}{})", texts.join(", "), inner.collect::<String>());
         if !call.within_group.is_empty() {
             text += &format!(" WITHIN GROUP ({})", self.order_by(&call.within_group));
         }
