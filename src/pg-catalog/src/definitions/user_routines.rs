@@ -114,7 +114,8 @@ pub(crate) fn pg_proc(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("proargdefaults", (!defaults.is_empty()).then(|| defaults.join(", ")).into()),
             ("prosrc", if it.aggregate.is_some() { "aggregate_dummy" } else { &it.body }.into()),
             ("probin", member.map(Member::library).into()),
-            ("prosqlbody", standard_body(context, it).into()),
+            // PostgreSQL has no SQL text in this column, so a scan of pg_proc need not pay for the layout.
+            ("prosqlbody", standard_body(context, it, false).into()),
             ("proconfig", (!settings.is_empty()).then_some(settings).into()),
             ("proacl", acl_of(context, acl.as_deref())),
         ]);
@@ -130,7 +131,7 @@ pub(crate) fn answer(context: &CatalogContext, name: &str, args: Arguments<'_>) 
         "pg_get_function_identity_arguments" => arguments(context, routine, false),
         "pg_get_function_result" if !routine.is_procedure => result(context, routine),
         "pg_get_functiondef" if routine.aggregate.is_none() => definition(context, routine),
-        "pg_get_function_sqlbody" => standard_body(context, routine)?,
+        "pg_get_function_sqlbody" => standard_body(context, routine, true)?,
         "pg_get_function_arg_default" => {
             routine.parameters.get(usize::try_from(int(args, 1)? - 1).ok()?)?.default.clone()?
         }
@@ -140,12 +141,15 @@ pub(crate) fn answer(context: &CatalogContext, name: &str, args: Arguments<'_>) 
 }
 
 /// A body in the form of the SQL standard. A dump needs this form, because the names in a string are resolved only when it runs.
-fn standard_body(context: &CatalogContext, routine: &Routine) -> Option<String> {
+fn standard_body(context: &CatalogContext, routine: &Routine, lays_out: bool) -> Option<String> {
     if !routine.has_standard_body() {
         return None;
     }
     let body = crate::deparse::qualified::body(context, routine).unwrap_or_else(|| routine.body.clone());
-    let statements = if body.is_empty() { String::new() } else { format!(" {body};\n") };
+    let is_shown = lays_out && !crate::deparse::qualified::is_wanted(context);
+    let laid_out = is_shown.then(|| crate::deparse::index_text::body_text(context, routine, &body)).flatten();
+    let statements =
+        laid_out.unwrap_or_else(|| if body.is_empty() { String::new() } else { format!(" {body};\n") });
     Some(format!("BEGIN ATOMIC\n{statements}END"))
 }
 
@@ -282,7 +286,7 @@ fn definition(context: &CatalogContext, it: &Routine) -> String {
         };
         lines.push(format!(" SET {} TO {}", quote_ident(name), items.join(", ")));
     }
-    if let Some(body) = standard_body(context, it) {
+    if let Some(body) = standard_body(context, it, true) {
         return format!("{}\n{body}\n", lines.join("\n"));
     }
     let mut tag = format!("${}", it.noun());

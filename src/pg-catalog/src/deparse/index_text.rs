@@ -9,7 +9,7 @@ mod query_forms;
 mod relations;
 mod table_functions;
 
-pub(crate) use queries::{policy_text, trigger_text, view_text};
+pub(crate) use queries::{body_text, policy_text, trigger_text, view_text};
 
 use crate::context::names::quote_ident;
 use crate::live_columns;

@@ -114,8 +114,11 @@ impl Printer<'_> {
                 [word],
             ) if word.quote_style.is_none() => (name.to_uppercase(), resolved(args, |_| None)),
             _ => {
+                // The body of a routine names a user's overload of a built-in function without its schema.
+                let is_defined = self.scope.is_some_and(|it| it.has_routine(&name));
                 let types = resolved(args, |oids| {
                     chosen_function(&name, oids)
+                        .filter(|_| !is_defined)
                         .or_else(|| Some(choose_function(&[self.defined(path, oids)?], oids)))
                 });
                 (quote_ident(&name), types)

@@ -6,15 +6,17 @@ use super::table_functions::are_distinct;
 use super::{Printed, Printer, simple};
 use crate::context::CatalogContext;
 use crate::context::names::{quote_ident, regtype};
+use crate::deparse::visible;
+use crate::dependencies::type_of_routine;
 use crate::live_columns;
 use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, GroupByExpr, LimitClause, NamedWindowExpr, OrderByExpr, OrderByKind, Query, Select,
     SelectItem, SetExpr, SetQuantifier, TableAlias, TableFactor, Value, Values, visit_expressions,
 };
 use quiver_base::{LockWait, RowLock, SqlType};
-use quiver_catalog::{Table, View, enum_within};
+use quiver_catalog::{Routine, Table, View, enum_within};
 use quiver_parser::{
-    LockingClause, column_name, folded, idents, is_distinct_marker, parse_expression, text_of,
+    LockingClause, Statement, column_name, folded, idents, is_distinct_marker, parse_expression, text_of,
 };
 use std::ops::ControlFlow;
 
@@ -39,6 +41,22 @@ pub(crate) fn view_text(
     let mut query = query.clone();
     make_unique(&mut query, Vec::new());
     Some(finished(&Scope::new(context, pretty).query(&query, &columns)?.0))
+}
+
+/// The statements of a routine's standard `body`, or `None` unless all are queries that can be laid out.
+pub(crate) fn body_text(context: &CatalogContext, routine: &Routine, body: &str) -> Option<String> {
+    let ty = |oid: u32| nameable(context, &type_of_routine(&context.database, oid)?);
+    let parameters: Columns = routine.inputs().map(|it| (it.name.clone(), ty(it.ty))).collect();
+    let relations = vec![(routine.name.clone(), parameters)];
+    let scope = Scope { relations, ..Scope::new(context, false) };
+    let laid_out = |parsed: quiver_parser::Parsed| {
+        let Statement::Plannable(statement) = parsed.statement else { return None };
+        let mut query = visible::query(context, &text_of(&statement))?;
+        make_unique(&mut query, Vec::new());
+        let (text, _) = Scope { shows_names: false, ..scope.nested(1) }.query(&query, &Vec::new())?;
+        Some(format!("{};\n", finished(&text)))
+    };
+    quiver_parser::parse(body).ok()?.into_iter().map(laid_out).collect()
 }
 
 /// The text of a condition of a policy.
@@ -212,6 +230,10 @@ impl<'a> Scope<'a> {
                     && let Some(ty) = find(columns) =>
             {
                 simple(quote_ident(name), ty)
+            }
+            // A parameter of a routine, in a query without FROM.
+            ([_], []) if let [(_, columns)] = self.relations.as_slice() => {
+                simple(text, find(columns).flatten())
             }
             ([relation, _], _) => {
                 simple(text, self.relations.iter().rfind(|it| it.0 == *relation).and_then(|it| find(&it.1)?))

@@ -60,6 +60,11 @@ fn built_in_columns(name: &str, result: Option<SqlType>) -> Option<Columns> {
 }
 
 impl Scope<'_> {
+    /// Whether the search path has a user-defined function of this name.
+    pub(super) fn has_routine(&self, name: &str) -> bool {
+        !self.context.database.routines.along(&self.context.search_path(), name).is_empty()
+    }
+
     /// The user-defined function of this name, unless the name can also mean another function.
     pub(super) fn routine(&self, name: &ObjectName) -> Option<Arc<Routine>> {
         let path: Vec<String> = idents(name).iter().map(folded).collect();
@@ -208,7 +213,7 @@ impl Scope<'_> {
         let Printed { text, ty, .. } = printer.plain_call(path, &args);
         let columns = match self.routine(path) {
             Some(routine) => self.routine_columns(&routine),
-            None if is_bare => built_in_columns(&name, ty),
+            None if is_bare && !self.has_routine(&name) => built_in_columns(&name, ty),
             None => None,
         };
         Some(Call { text, name, columns })
