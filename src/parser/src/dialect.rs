@@ -130,7 +130,7 @@ impl Dialect for Bounded {
         if super::sql_json::is_next(parser) {
             return Some(super::sql_json::parse(parser));
         }
-        super::operators::prefix(parser, self)
+        super::plain_calls::parse(parser).or_else(|| super::operators::prefix(parser, self))
     }
 
     /// `UNIQUE NULLS [NOT] DISTINCT`, which sqlparser knows of table constraints only.

@@ -25,6 +25,7 @@ mod names;
 mod only;
 mod operators;
 mod place;
+mod plain_calls;
 pub mod plpgsql;
 mod query;
 mod query_syntax;

@@ -14,5 +14,6 @@ pub use keywords::{WORDS, is_reserved};
 pub use operator_functions::{function_behind, operator_function};
 pub use signatures::{
     Choice, Signature, best_candidates, choose as choose_function, choose_operator,
-    function as chosen_function, instantiated, is_function, is_open, is_strict, operator as chosen_operator,
+    function as chosen_function, instantiated, is_declared, is_function, is_open, is_strict,
+    operator as chosen_operator,
 };

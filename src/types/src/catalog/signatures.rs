@@ -58,6 +58,12 @@ pub fn function(name: &str, args: &[u32]) -> Option<Choice> {
     Some(choose(&lists, args))
 }
 
+/// Whether a function of that name declares exactly these types, as opposed to taking them through polymorphic parameters.
+pub fn is_declared(name: &str, args: &[u32]) -> bool {
+    let has_args = |it: &Callable| args_of(it, args.len()).is_some_and(|own| own == args);
+    all_functions().get(name).is_some_and(|callables| callables.iter().any(has_args))
+}
+
 /// Whether every function with this name returns NULL for a NULL argument. False if there is no such function.
 pub fn is_strict(name: &str) -> bool {
     all_functions().get(name).is_some_and(|callables| callables.iter().all(|it| it.strict))

@@ -69,9 +69,7 @@ pub(super) fn function_and_type_names(tree: &Expr) -> Vec<String> {
                 Expr::BinaryOp { op: ast::BinaryOperator::PGCustomBinaryOperator(name), .. } => {
                     name.last().cloned()
                 }
-                Expr::Ceil { .. } | Expr::Floor { .. } | Expr::Substring { .. } => {
-                    Some(quiver_parser::column_name(expr))
-                }
+                Expr::Substring { .. } => Some(quiver_parser::column_name(expr)),
                 Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) => {
                     type_name(data_type)
                 }

@@ -13,8 +13,8 @@ use crate::bind::operators::{choices, records};
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, CeilFloorKind, DataType, DateTimeField, DuplicateTreatment, FunctionArg,
-    FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, OrderByExpr, TrimWhereField,
+    self, BinaryOperator, DataType, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, Ident, OrderByExpr, TrimWhereField,
 };
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{exact, extension_function};
@@ -530,10 +530,9 @@ impl Analyzer<'_> {
         if named.is_empty() { Ok(values) } else { Err(missing()) }
     }
 
-    /// TRIM, OVERLAY, POSITION, SUBSTRING, AT TIME ZONE, CEIL and FLOOR: each is a plain call of a function.
+    /// TRIM, OVERLAY, POSITION, SUBSTRING and AT TIME ZONE: each is a plain call of a function.
     pub(super) fn special_form(&mut self, node: &ast::Expr) -> Result<Expr> {
         use ast::Expr as Ast;
-        const PLAIN: CeilFloorKind = CeilFloorKind::DateTimeField(DateTimeField::NoDateTime);
         let first = Ast::value(ast::Value::Number("1".to_owned(), false));
         let (name, args): (&str, Vec<Option<&Ast>>) = match node {
             Ast::Trim { trim_where, trim_what, expr, trim_characters } => {
@@ -563,8 +562,6 @@ impl Analyzer<'_> {
                 )
             }
             Ast::AtTimeZone { timestamp, time_zone } => ("timezone", vec![Some(time_zone), Some(timestamp)]),
-            Ast::Ceil { expr, field } if *field == PLAIN => ("ceil", vec![Some(expr)]),
-            Ast::Floor { expr, field } if *field == PLAIN => ("floor", vec![Some(expr)]),
             other => return Err(Error::unsupported(format!("the expression {other}"))),
         };
         let args = self.exprs(args.into_iter().flatten())?;

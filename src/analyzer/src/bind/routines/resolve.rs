@@ -20,7 +20,9 @@ use quiver_catalog::{ParameterMode, Routine};
 use quiver_parser::{folded, parse_expression};
 use quiver_pg_catalog::dependencies::type_of_routine;
 use quiver_pg_catalog::{built_in_routines, variadic_item};
-use quiver_types::catalog::{Choice, Signature, best_candidates, chosen_function, instantiated, is_function};
+use quiver_types::catalog::{
+    Choice, Signature, best_candidates, chosen_function, instantiated, is_declared, is_function,
+};
 use quiver_types::oids::{relation_of_row_type, told_oid, type_oid};
 use quiver_types::without_modifier;
 use std::sync::Arc;
@@ -321,9 +323,16 @@ impl Analyzer<'_> {
         let is_built_in = signatures.get(candidates.len()).is_some_and(|it| it.args == first.args);
         candidates.retain(|it| self.signature(it, types).args == first.args);
         let follows_path = name.schema.is_none() && body_owner.is_none();
-        if is_built_in
-            && !candidates.first().is_some_and(|(it, _)| follows_path && self.precedes_catalog(it.schema))
-        {
+        let unknown = type_oid(&SqlType::Unknown);
+        // A routine for the very types of the arguments fits better than a polymorphic built-in function.
+        let is_closer = is_built_in
+            && !is_declared(&name.name, &first.args)
+            && first.args.iter().zip(&oids).all(|(taken, given)| taken == given || *given == unknown);
+        let prevails = |(it, _): &Candidate| {
+            (is_closer && it.input_types().starts_with(&first.args))
+                || (follows_path && self.precedes_catalog(it.schema))
+        };
+        if is_built_in && !candidates.first().is_some_and(prevails) {
             return Ok(None);
         }
         let schema = candidates[0].0.schema;

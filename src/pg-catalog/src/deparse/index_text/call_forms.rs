@@ -3,8 +3,7 @@
 use super::{Printed, Printer, resolved, simple, typed};
 use crate::context::names::quote_ident;
 use datafusion::sql::sqlparser::ast::{
-    CeilFloorKind, DateTimeField, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    ObjectName, TrimWhereField,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, TrimWhereField,
 };
 use quiver_base::SqlType;
 use quiver_catalog::ParameterMode;
@@ -143,17 +142,11 @@ impl Printer<'_> {
             self.plain_call(&ObjectName::from(vec![Ident::new(name)]), &args)
         };
         Some(match expr {
-            Expr::Ceil { expr, field: CeilFloorKind::DateTimeField(DateTimeField::NoDateTime) } => {
-                named("ceil", &[&**expr])
-            }
-            Expr::Floor { expr, field: CeilFloorKind::DateTimeField(DateTimeField::NoDateTime) } => {
-                named("floor", &[&**expr])
-            }
-            Expr::Substring { expr, substring_from: Some(from), substring_for, special, shorthand } => {
+            Expr::Substring { expr, substring_from: Some(from), substring_for, shorthand, .. } => {
                 let args: Vec<&Expr> =
                     [&**expr, &**from].into_iter().chain(substring_for.as_deref()).collect();
-                if *shorthand || *special {
-                    return Some(named(if *shorthand { "substr" } else { "substring" }, &args));
+                if *shorthand {
+                    return Some(named("substr", &args));
                 }
                 let (args, ty) = self.operands("substring", &args);
                 let length = args.get(2).map(|it| format!(" FOR {it}")).unwrap_or_default();

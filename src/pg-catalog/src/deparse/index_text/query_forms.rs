@@ -173,8 +173,6 @@ impl Printer<'_> {
             Expr::Function(call) => self.pretty || !is_call_syntax(&call.name),
             Expr::AtTimeZone { .. }
             | Expr::Extract { .. }
-            | Expr::Ceil { .. }
-            | Expr::Floor { .. }
             | Expr::Position { .. }
             | Expr::Substring { .. }
             | Expr::Trim { .. } => true,

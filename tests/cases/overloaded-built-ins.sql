@@ -1,0 +1,21 @@
+-- Overloads of built-in functions that sqlparser reads as syntax, or that are polymorphic.
+CREATE TABLE t (id int, f float8, u uuid, s text);
+INSERT INTO t VALUES (1, 1.5, '12345678-0000-0000-0000-000000000001', 'abc');
+CREATE VIEW earlier AS SELECT floor(id), ceil(id), to_json(id) FROM t;
+CREATE INDEX ON t (floor(id), substring(s, 1, 2));
+CREATE FUNCTION floor(int) RETURNS text IMMUTABLE RETURN 'own floor';
+CREATE FUNCTION floor(float8, int) RETURNS text IMMUTABLE RETURN 'floor with digits';
+CREATE FUNCTION ceil(int) RETURNS text IMMUTABLE RETURN 'own ceil';
+CREATE FUNCTION "substring"(uuid, int, int) RETURNS text IMMUTABLE RETURN substring($1::text, $2, $3);
+CREATE FUNCTION substr(int, int) RETURNS text IMMUTABLE RETURN 'own substr';
+CREATE FUNCTION to_json(int) RETURNS text IMMUTABLE RETURN 'own json';
+CREATE FUNCTION array_to_string(int[], text) RETURNS text IMMUTABLE RETURN 'own string';
+SELECT floor(id), floor(f), floor(f, 1), pg_catalog.floor(id), ceil(id), ceil(f) FROM t;
+SELECT substring(u, 1, 3), substring(s, 2), substring(s FROM 2 FOR 1), substr(id, 1), substr(s, 2, 1) FROM t;
+SELECT substring(u FROM 1 FOR 3) FROM t;
+SELECT to_json(id), to_json(f), array_to_string(ARRAY[id], ','), array_to_string(ARRAY[s], ',') FROM t;
+CREATE VIEW later AS SELECT floor(id), substring(u, 1, 3), to_json(id) FROM t;
+INSERT INTO t VALUES (2, 2.5, NULL, 'def');
+SELECT * FROM earlier ORDER BY 1;
+SELECT * FROM later ORDER BY 2;
+DROP FUNCTION floor(int);
