@@ -168,7 +168,34 @@ impl Cursor<'_> {
         if self.take("grouping sets") {
             return self.parenthesized(Self::skip_grouping_set).map(drop);
         }
+        if self.take_any(&["rollup (", "cube ("]).is_some() {
+            self.list(Self::skip_grouping_item)?;
+            return self.expect(")");
+        }
         self.skip_grouping_keys()
+    }
+
+    /// Whether a whole item of ROLLUP, CUBE or GROUPING SETS comes next that is a list of keys in parentheses.
+    fn begins_key_list(&mut self) -> bool {
+        let start = self.at;
+        let is_list = self.is("(")
+            && !self.is_any(&["( select", "( with"])
+            && self.skip_parentheses().is_ok()
+            && self.is_any(&[",", ")"]);
+        self.at = start;
+        is_list
+    }
+
+    /// A key or a list of keys. sqlparser takes a leading parenthesis, as in `(a)::text`, for that of a list, so such a key
+    /// becomes a list of one.
+    fn skip_grouping_item(&mut self) -> Result<()> {
+        if !self.is("(") || self.begins_key_list() {
+            return self.skip_grouping_keys();
+        }
+        self.respell(self.at, vec![Token::LParen]);
+        self.skip_expression()?;
+        self.respell(self.at, vec![Token::RParen]);
+        Ok(())
     }
 
     fn skip_grouping_keys(&mut self) -> Result<()> {
@@ -185,7 +212,7 @@ impl Cursor<'_> {
             self.respell(self.at - 1, Vec::new());
             return Ok(());
         }
-        let Some(kind) = self.take_any(&["rollup (", "cube ("]) else { return self.skip_grouping_keys() };
+        let Some(kind) = self.take_any(&["rollup (", "cube ("]) else { return self.skip_grouping_item() };
         let parts = self.list(Self::grouping_part)?;
         self.expect(")")?;
         if parts.len() > NESTED_PARTS_MAX {
@@ -208,12 +235,7 @@ impl Cursor<'_> {
 
     /// The tokens of an item of ROLLUP or CUBE, without the parentheses around a list of keys.
     fn grouping_part(&mut self) -> Result<Vec<Token>> {
-        let start = self.at;
-        let is_list = self.is("(")
-            && !self.is_any(&["( select", "( with"])
-            && self.skip_parentheses().is_ok()
-            && self.is_any(&[",", ")"]);
-        self.at = start;
+        let (start, is_list) = (self.at, self.begins_key_list());
         self.skip_expression()?;
         let (tokens, margin) = (self.since(start).tokens, usize::from(is_list));
         Ok(tokens[margin..tokens.len() - margin].iter().map(|it| it.token.clone()).collect())
