@@ -45,6 +45,7 @@ mod text;
 mod tree;
 mod types;
 mod utility;
+mod value_words;
 mod with_order;
 
 #[cfg(test)]
