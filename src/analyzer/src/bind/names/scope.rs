@@ -241,7 +241,8 @@ pub(in crate::bind) struct Scope {
     pub subqueries: Vec<(Query, AnalyzedQuery)>,
     /// Its volatile scalar subqueries so far.
     pub volatile_subqueries: Vec<datafusion::logical_expr::LogicalPlan>,
-    /// Whether it has GROUP BY or DISTINCT, which match other expressions with those of its select list.
+    /// Whether it has GROUP BY or DISTINCT, which match other expressions with those of its select list. Also set within an
+    /// aggregate with DISTINCT, whose sort keys must match its arguments.
     pub matches_targets: bool,
     /// The relations whose rows it locks.
     pub locked: Locked,
