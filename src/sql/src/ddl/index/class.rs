@@ -6,7 +6,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_index::{HnswParams, IvfParams, Metric, Quantization, VectorIndexKind};
 use quiver_parser::{Parameter, folded};
 use quiver_types::decode::bool_word;
-use quiver_types::{is_text, without_modifier};
+use quiver_types::{is_oid, is_text, without_modifier};
 
 /// An access method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,6 +235,8 @@ pub(in crate::ddl) fn key_class(
             without_modifier(ty)
         )));
     }
+    let is_btree = method == Method::BTree;
+    let accept_if = |fits: bool| if fits { Ok(None) } else { Err(wrong_type(&name, ty)) };
     match name.as_str() {
         "text_pattern_ops" | "varchar_pattern_ops" | "text_ops" | "varchar_ops" => {
             if !is_text(ty) || matches!(ty, SqlType::Bpchar(_)) {
@@ -246,6 +248,14 @@ pub(in crate::ddl) fn key_class(
             SqlType::Bpchar(_) => Ok(name.ends_with("_pattern_ops").then_some(name)),
             _ => Err(wrong_type(&name, ty)),
         },
+        "cidr_ops" => accept_if(matches!(ty, SqlType::Inet | SqlType::Cidr)),
+        "bit_ops" | "varbit_ops" if is_btree => accept_if(matches!(ty, SqlType::Bit(_) | SqlType::Varbit(_))),
+        "record_ops" => accept_if(matches!(ty, SqlType::Record(_))),
+        "tsvector_ops" if is_btree => accept_if(*ty == SqlType::Tsvector),
+        "tsquery_ops" if is_btree => accept_if(*ty == SqlType::Tsquery),
+        // An xid8 is carried as a bigint.
+        "xid8_ops" => accept_if(*ty == SqlType::Int8),
+        "oid_ops" => accept_if(is_oid(ty)),
         _ if *ty == SqlType::Hstore && name == format!("{}_hstore_ops", method.name()) => Ok(None),
         _ if default_key_class(ty).is_some_and(|default| default == name) => Ok(None),
         _ if is_key_class(&name) => Err(wrong_type(&name, ty)),
