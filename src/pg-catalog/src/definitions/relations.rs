@@ -134,7 +134,9 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
         ("reloftype", table.of_type().unwrap_or(0).into()),
         rows.if_wanted("relpages", || table_pages(context.cluster(), table)),
         rows.if_wanted("reltuples", || {
-            Cell::Float(if stores_rows { live_rows(context, table) as f64 } else { -1.0 })
+            let partitions = context.database.descendants(table.id);
+            let leaves = partitions.iter().map(|it| &**it).chain([table]).filter(|it| !it.is_partitioned());
+            Cell::Float(leaves.map(|it| live_rows(context, it)).sum::<u64>() as f64)
         }),
         ("relhasindex", (!table.indexes.is_empty()).into()),
         ("relhastriggers", has_triggers(context, table).into()),
