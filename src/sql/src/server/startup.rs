@@ -380,6 +380,10 @@ fn settings_of(
         }
     }
     for (name, value) in &startup.settings {
+        // The session already has this user. Another name is refused, because PostgreSQL would not switch to it either.
+        if name.eq_ignore_ascii_case("session_authorization") && *value == startup.user {
+            continue;
+        }
         settings.refuse_unprivileged(name)?;
         set_initial(name, value)?;
     }
