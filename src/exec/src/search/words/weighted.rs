@@ -2,7 +2,7 @@
 //! its matches, so no text is parsed.
 
 use super::WordRanking;
-use crate::plan_nodes::{Expression, Plan};
+use crate::plan_nodes::Expression;
 use crate::search::Goal;
 use crate::search::exec::SearchExec;
 use crate::search::fusion::{Sums, fill};
@@ -11,6 +11,7 @@ use crate::search::pattern::{NearestOrder, Pipeline, number, operands, under_ord
 use crate::search::ranking::Ranking;
 use crate::search::run::Execution;
 use crate::search::shards::Wanted;
+use arrow::datatypes::SchemaRef;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{CaseExpr, IsNotNullExpr, NegativeExpr};
@@ -26,11 +27,11 @@ pub(in crate::search) struct WeightedWords {
 }
 
 impl WeightedWords {
-    /// The search for the rows of `plan`, which `pipeline` describes. It counts a NULL text as one without a query word, so the
-    /// caller must reject the rows whose key is NULL. Returns `None` if the key is no such sum.
+    /// The search for the rows of a pipeline with the output columns `schema`. It counts a NULL text as one without a query word,
+    /// so the caller must reject the rows whose key is NULL. Returns `None` if the key is no such sum.
     pub(in crate::search) fn search(
         pipeline: Pipeline,
-        plan: &Plan,
+        schema: SchemaRef,
         key: &Expression,
         goal: Goal,
     ) -> DfResult<Option<SearchExec>> {
@@ -47,13 +48,15 @@ impl WeightedWords {
             rankings.push((weight, words));
         }
         let sum = WeightedWords { terms: rankings, matches_only: goal.matches_only };
-        goal.planned(pipeline, Ranking::WeightedWords(sum), None, plan.schema()).map(Some)
+        goal.planned(pipeline, Ranking::WeightedWords(sum), None, schema).map(Some)
     }
 
-    /// The best rows, each with its sum as its distance.
+    /// The best rows, in order. Unless only matches are wanted, the distance of each is its position, which is the same for every k.
     pub(in crate::search) fn hits(&self, run: &Execution<'_>, wanted: Wanted) -> Result<Hits> {
         if !self.matches_only {
-            return fill(self.matches(run)?, run, wanted);
+            let mut hits = fill(self.matches(run)?, run, wanted)?;
+            (0..hits.len()).for_each(|at| hits.set_distance(at, at as f64));
+            return Ok(hits);
         }
         let best = || -> Result<Option<Hits>> {
             let mut hits = self.matches(run)?;
