@@ -70,7 +70,11 @@ impl Ranking {
         match self {
             Ranking::Vectors(vectors) => vec![&vectors.query],
             Ranking::Words(words) => vec![&words.query],
-            Ranking::WeightedWords(sum) => sum.terms.iter().map(|(_, words)| &words.query).collect(),
+            Ranking::WeightedWords(sum) => sum
+                .terms
+                .iter()
+                .flat_map(|(weight, words)| weight.factors.iter().chain([&words.query]))
+                .collect(),
             Ranking::Fusion(fusion) => fusion
                 .rankings
                 .iter()

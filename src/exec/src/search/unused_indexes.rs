@@ -4,6 +4,7 @@ use super::SearchExec;
 use super::fusion::computes_fusion;
 use super::keys::{computed, is_fixed};
 use super::pattern::{NearestOrder, Pipeline, is_constant, under_order};
+use crate::bm25::Score;
 use crate::expressions::distances::is_distance_function;
 use crate::operators::rounds::{SortedRoundsExec, TopKRoundsExec, has_volatile, is_repeatable};
 use crate::plan_nodes::{Expression, Plan, Role, role, windows_of};
@@ -79,6 +80,15 @@ fn has_distance(expr: &Expression) -> bool {
         .unwrap_or(false)
 }
 
+/// Whether an expression has BM25 scores, and no other distances.
+fn has_only_scores(expr: &Expression) -> bool {
+    let has = |is_score: bool| {
+        let is_kind = |call: &ScalarFunctionExpr| Score::of(call.fun()).is_some() == is_score;
+        expr.exists(|part| Ok(as_distance(part).is_some_and(is_kind))).unwrap_or(false)
+    };
+    has(true) && !has(false)
+}
+
 /// Why an aggregate, a fusion or a join computes the distances of all rows.
 fn why_all_rows(node: &Plan) -> Option<String> {
     let reason = if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
@@ -131,6 +141,10 @@ fn why_sorted(sort: &SortExec) -> Option<String> {
     let (inner, descending) = under_order(&keys[0], order[0].options.descending);
     let reason = match as_distance(inner) {
         _ if first > 0 => "the distance is not the first sort key",
+        None if has_only_scores(inner) && sort.fetch().is_none() => "the sort has no LIMIT",
+        None if has_only_scores(inner) => {
+            "the sort key must be a sum of BM25 scores, best first, each with an index and a positive factor that is the same for all rows"
+        }
         None => "the sort key does not simply rise or fall with one distance",
         Some(call) if !call.args().iter().any(is_constant) => {
             "the query is volatile or differs from row to row"
