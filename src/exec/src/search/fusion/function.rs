@@ -13,6 +13,7 @@ use datafusion::logical_expr::{
     Expr, LimitEffect, PartitionEvaluator, Signature, Volatility, WindowFunctionDefinition, WindowUDF,
     WindowUDFImpl, lit,
 };
+use quiver_base::numeric::{Fixed, Numerics};
 use quiver_base::{Error, Result, SqlState, check_interrupts};
 use quiver_types::to_datafusion;
 use std::sync::Arc;
@@ -198,6 +199,12 @@ pub(super) fn ranked_rows(keys: &ArrayRef, is_score: bool, depth: usize) -> DfRe
     let nulls = keys.logical_nulls();
     let mut order: Vec<usize> =
         (0..keys.len()).filter(|row| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(*row))).collect();
+    let ty = keys.data_type();
+    if *ty == DataType::LargeBinary || Fixed::of(ty).is_some() || is_score && ty.is_integer() {
+        let numerics = Numerics::new(keys.as_ref()).map_err(to_datafusion)?;
+        order
+            .retain(|row| numerics.get(*row).is_some_and(|key| !(key.is_nan() || is_score && key.is_zero())));
+    }
     let keys = comparable(&[keys])?;
     order.sort_by(|a, b| keys.row(*a).cmp(&keys.row(*b)));
     let ranks = ranks(order.len(), |at| keys.row(order[at - 1]) == keys.row(order[at]));

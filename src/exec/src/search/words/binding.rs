@@ -16,7 +16,7 @@ use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, LogicalPlan, Operator, TableScan};
 use quiver_base::{IndexId, TableId};
-use quiver_functions::called;
+use quiver_functions::{LABEL, NUMERIC_KEY, PgCast, called};
 use quiver_types::to_datafusion;
 use std::sync::Arc;
 
@@ -77,12 +77,18 @@ fn is_score(value: &Expr, inputs: &[&LogicalPlan]) -> bool {
         }
         // This is how a float is negated.
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Multiply, .. }) => is_part(left),
+        Expr::Cast(cast) => is_part(&cast.expr),
+        Expr::ScalarFunction(call) if let Some(cast) = call.func.inner().downcast_ref::<PgCast>() => {
+            cast.is_between_numbers() && call.args.first().is_some_and(is_part)
+        }
         Expr::ScalarFunction(call) => match call.func.name() {
             "double_precision_+" | "double_precision_-" | "least" | "greatest" => {
                 call.args.iter().all(is_part)
             }
             "double_precision_*" => call.args.iter().any(is_part),
-            "double_precision_/" | "coalesce" => call.args.first().is_some_and(is_part),
+            "double_precision_/" | "coalesce" | "round" | "round_even" | LABEL | NUMERIC_KEY => {
+                call.args.first().is_some_and(is_part)
+            }
             _ => is_bm25_score(value),
         },
         Expr::Column(column) => inputs.iter().any(|input| {
