@@ -1,9 +1,9 @@
 //! Sends a table's definition to a query node, which derives the same layout from it as the gateway.
 
-use super::{IndexCompiler, Layouts};
+use super::Layouts;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use quiver_base::{Error, IndexId, Result};
+use quiver_base::{ColumnId, Error, IndexId, Result};
 use quiver_catalog::{Index, Table};
 use quiver_storage::TableLayout;
 use serde::{Deserialize, Serialize};
@@ -20,16 +20,25 @@ pub(crate) struct Definition {
     pub(crate) digest: u128,
     /// The table as JSON. It is omitted for a node that probably knows the digest.
     json: Option<String>,
-    /// The indexes that the definition omits, because only a replica can compile them.
+    /// The indexes that the definition omits, because a query node cannot compile them or would number their columns differently.
     #[serde(skip)]
     pub(crate) left_out: Vec<IndexId>,
 }
 
 impl Definition {
-    fn of(table: &Table, compiler: Option<&Arc<dyn IndexCompiler>>) -> Result<Definition> {
-        let (whole, mut table) = (table, table.clone());
+    fn of(table: &Table, layout: &TableLayout, layouts: &Layouts) -> Result<Definition> {
+        let (whole, mut table, compiler) = (table, table.clone(), layouts.compiler());
         let needs_catalog = |index: &mut Index| compiler.is_some_and(|it| it.needs_catalog(whole, index));
-        let left_out = table.indexes.extract_if(.., needs_catalog).map(|index| index.id).collect();
+        let mut left_out: Vec<IndexId> =
+            table.indexes.extract_if(.., needs_catalog).map(|index| index.id).collect();
+        // A computed column whose id is taken gets the next free one. Without the index that has taken it, a node would give the column
+        // that id, and read the other index's files for it.
+        while !left_out.is_empty() {
+            let (theirs, _) = layouts.build(&table);
+            let differs = |index: &Index| computed_ids(&theirs, index) != computed_ids(layout, index);
+            let Some(at) = table.indexes.iter().position(differs) else { break };
+            left_out.push(table.indexes.remove(at).id);
+        }
         let unwritable =
             |cause| Error::internal(format!("could not encode the definition of a table: {cause}"));
         let covered = serde_json::to_vec(&(table.id, &table.columns, &table.indexes, &table.options));
@@ -47,6 +56,12 @@ impl Definition {
     }
 }
 
+/// The ids of the columns that a layout computes for an index. These columns have the name of their index.
+fn computed_ids(layout: &TableLayout, index: &Index) -> Vec<ColumnId> {
+    let own = layout.computed.iter().filter(|column| *column.def.field.name() == index.name);
+    own.map(|column| column.def.id).collect()
+}
+
 impl Layouts {
     /// The definition of a table that has this layout.
     pub(crate) fn definition(&self, table: &Table, layout: &Arc<TableLayout>) -> Result<Arc<Definition>> {
@@ -57,7 +72,7 @@ impl Layouts {
         if let Some(definition) = cell.get() {
             return Ok(definition.clone());
         }
-        let definition = Arc::new(Definition::of(table, self.compiler())?);
+        let definition = Arc::new(Definition::of(table, layout, self)?);
         Ok(cell.get_or_init(|| definition).clone())
     }
 }
