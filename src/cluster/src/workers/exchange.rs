@@ -10,7 +10,7 @@ use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
 use futures::{StreamExt, TryStreamExt, stream};
-use quiver_base::{Error, Interruptible, Result};
+use quiver_base::{Error, Interruptible, Result, SqlState};
 use quiver_rpc::Stream;
 use quiver_storage::Blob;
 use std::ops::Range;
@@ -21,6 +21,9 @@ use tokio::task::JoinSet;
 
 /// The most batches of one partition that may be in transit or waiting for their reader.
 const CREDIT: usize = 2;
+
+/// The size limit of an encoded batch, which leaves room for the rest of its message.
+const BATCH_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 1024;
 
 /// A batch, or `None` for the end of the partition.
 type Delivery = Result<Option<Blob>>;
@@ -186,9 +189,16 @@ async fn supply(
     credit: Arc<Semaphore>,
     supplies: mpsc::Sender<(usize, Supply)>,
 ) {
+    let mut rest = Vec::new();
     while let Ok(permit) = credit.acquire().await {
         permit.forget();
-        let supply = match batches.try_next().await.and_then(|batch| batch.as_ref().map(encode).transpose()) {
+        let next = match rest.pop() {
+            Some(batch) => Ok(Some(batch)),
+            None => batches.try_next().await,
+        };
+        let encoded = next
+            .and_then(|batch| batch.map(|it| encode_first_rows(it, BATCH_BYTES_MAX, &mut rest)).transpose());
+        let supply = match encoded {
             Ok(Some(batch)) => Supply::Batch(batch),
             Ok(None) => Supply::End,
             Err(error) => Supply::Failed(error.into()),
@@ -200,6 +210,25 @@ async fn supply(
     }
 }
 
+/// Encodes the first rows of a batch in at most `bytes_max` bytes, because the reader takes a longer message for a broken connection.
+/// The other rows are pushed onto `rest`, so that they are popped in their order.
+fn encode_first_rows(mut batch: RecordBatch, bytes_max: usize, rest: &mut Vec<RecordBatch>) -> Result<Blob> {
+    loop {
+        let (encoded, half) = (encode(&batch)?, batch.num_rows() / 2);
+        let bytes = encoded.0.len();
+        if bytes <= bytes_max {
+            return Ok(encoded);
+        }
+        if half == 0 {
+            let message =
+                format!("row is too big to send to another node: size {bytes}, maximum size {bytes_max}");
+            return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        rest.push(batch.slice(half, batch.num_rows() - half));
+        batch = batch.slice(0, half);
+    }
+}
+
 fn encode(batch: &RecordBatch) -> Result<Blob> {
     let mut writer = StreamWriter::try_new(Vec::new(), batch.schema_ref())?;
     writer.write(batch)?;
@@ -208,4 +237,34 @@ fn encode(batch: &RecordBatch) -> Result<Blob> {
 
 fn unknown_partition() -> Error {
     Error::internal("a message names a partition that its connection does not have")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::array::{ArrayRef, StringArray};
+    use arrow::compute::concat_batches;
+
+    fn texts(rows: usize) -> RecordBatch {
+        let texts = StringArray::from_iter_values((0..rows).map(|row| format!("{row:1000}")));
+        RecordBatch::try_from_iter([("text", Arc::new(texts) as ArrayRef)]).unwrap()
+    }
+
+    #[test]
+    fn a_large_batch_is_sent_in_parts() {
+        let (batch, mut parts) = (texts(37), Vec::new());
+        let mut rest = vec![batch.clone()];
+        while let Some(next) = rest.pop() {
+            let encoded = encode_first_rows(next, 5000, &mut rest).unwrap();
+            assert!(encoded.0.len() <= 5000);
+            parts.push(StreamReader::try_new(encoded.0.as_slice(), None).unwrap().next().unwrap().unwrap());
+        }
+        assert_eq!(concat_batches(&batch.schema(), &parts).unwrap(), batch);
+    }
+
+    #[test]
+    fn a_row_beyond_the_limit_is_refused() {
+        let error = encode_first_rows(texts(3), 900, &mut Vec::new()).unwrap_err();
+        assert_eq!(error.state(), SqlState::PROGRAM_LIMIT_EXCEEDED);
+    }
 }
