@@ -110,3 +110,48 @@ impl ReceivedTables {
         Ok(Some(received))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // tests
+    use super::*;
+    use crate::layout::{IndexCompiler, KeyPart};
+    use crate::tests::Node;
+    use quiver_storage::{ComputedValues, Indexed};
+
+    #[derive(Debug)]
+    struct FirstNeedsCatalog;
+
+    impl IndexCompiler for FirstNeedsCatalog {
+        fn compile_key(&self, _: &Table, _: &Index, _: KeyPart) -> Result<Arc<dyn ComputedValues>> {
+            Err(Error::internal("only the ids of the columns matter"))
+        }
+
+        fn compile(&self, _: &Table, _: &Index) -> Result<Indexed> {
+            Ok(Indexed::Unknown)
+        }
+
+        fn needs_catalog(&self, _: &Table, index: &Index) -> bool {
+            index.name == "first"
+        }
+    }
+
+    #[tokio::test]
+    async fn an_index_that_a_node_would_renumber_is_left_out() {
+        let node = Node::new().await;
+        let mut table = Table::clone(&*node.table("t").await);
+        let key = table.indexes[0].clone();
+        let index = |id, name: &str| Index {
+            id: IndexId(id),
+            name: name.to_owned(),
+            nulls_equal: true,
+            ..key.clone()
+        };
+        // The ids of computed columns repeat after 49,151 index ids.
+        table.indexes = vec![index(100, "first"), index(49_251, "colliding"), index(200, "other")];
+        let (table, layouts) = (Arc::new(table), Layouts::default());
+        layouts.set_compiler(Arc::new(FirstNeedsCatalog));
+        let definition = layouts.definition(&table, &layouts.of(&table)).unwrap();
+        assert_eq!(definition.left_out, [IndexId(100), IndexId(49_251)]);
+    }
+}

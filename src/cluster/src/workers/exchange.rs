@@ -241,6 +241,7 @@ fn unknown_partition() -> Error {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)] // tests
     use super::*;
     use arrow::array::{ArrayRef, StringArray};
     use arrow::compute::concat_batches;
