@@ -10,7 +10,7 @@ use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
 use futures::{StreamExt, TryStreamExt, stream};
-use quiver_base::{Error, Interruptible, Result, SqlState};
+use quiver_base::{Error, Interruptible, Result, SqlState, with_compact_views};
 use quiver_rpc::Stream;
 use quiver_storage::Blob;
 use std::ops::Range;
@@ -214,8 +214,12 @@ async fn supply(
 /// The other rows are pushed onto `rest`, so that they are popped in their order.
 fn encode_first_rows(mut batch: RecordBatch, bytes_max: usize, rest: &mut Vec<RecordBatch>) -> Result<Blob> {
     loop {
-        let (encoded, half) = (encode(&batch)?, batch.num_rows() / 2);
-        let bytes = encoded.0.len();
+        let mut encoded = encode(&batch)?;
+        if encoded.0.len() > bytes_max {
+            // A slice of views is encoded with all buffers of the whole array.
+            encoded = encode(&with_compact_views(&batch)?)?;
+        }
+        let (bytes, half) = (encoded.0.len(), batch.num_rows() / 2);
         if bytes <= bytes_max {
             return Ok(encoded);
         }
@@ -244,7 +248,8 @@ mod tests {
     #![allow(clippy::unwrap_used)] // tests
     use super::*;
     use arrow::array::{ArrayRef, StringArray};
-    use arrow::compute::concat_batches;
+    use arrow::compute::{cast, concat_batches};
+    use arrow::datatypes::DataType;
 
     fn texts(rows: usize) -> RecordBatch {
         let texts = StringArray::from_iter_values((0..rows).map(|row| format!("{row:1000}")));
@@ -261,6 +266,13 @@ mod tests {
             parts.push(StreamReader::try_new(encoded.0.as_slice(), None).unwrap().next().unwrap().unwrap());
         }
         assert_eq!(concat_batches(&batch.schema(), &parts).unwrap(), batch);
+    }
+
+    #[test]
+    fn views_are_sent_without_the_bytes_of_other_rows() {
+        let views = cast(texts(37).column(0), &DataType::Utf8View).unwrap();
+        let batch = RecordBatch::try_from_iter([("text", views)]).unwrap();
+        assert!(encode_first_rows(batch, 5000, &mut Vec::new()).unwrap().0.len() <= 5000);
     }
 
     #[test]
