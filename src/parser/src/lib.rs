@@ -45,7 +45,6 @@ mod text;
 mod tree;
 mod types;
 mod utility;
-mod value_words;
 mod with_order;
 
 #[cfg(test)]

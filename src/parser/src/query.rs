@@ -114,11 +114,6 @@ pub(crate) fn attempt<T: VisitMut>(
         Ok(_) => return Err(errors::near(text, parser.peek_token_ref())),
         Err(error) => return Err(errors::from_parser(text, source.tokens, &parser, &error)),
     };
-    if reading == Reading::Strict
-        && let Some(word) = crate::value_words::taken_for_table(&mut tree, source.tokens)
-    {
-        return Err(errors::near(text, word));
-    }
     only::mark(&mut tree, &only_tables);
     if expands_rows {
         row_expansion::restore_stars(&mut tree);

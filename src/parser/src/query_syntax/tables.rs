@@ -2,7 +2,6 @@
 
 use crate::cursor::Cursor;
 use crate::markers::USING_ALIAS;
-use crate::value_words::VALUE_WORDS;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::Result;
 
@@ -83,16 +82,6 @@ impl Cursor<'_> {
                 cursor.skip_table_function()?;
                 cursor.clause("as", Self::skip_alias_columns)
             })?;
-        } else if self.is_any(&VALUE_WORDS)
-            && !["(", "as", "with"].into_iter().any(|it| self.is_ahead(1, it))
-            && !self.is_column_name(1)
-        {
-            // Without an alias, the word names the relation and its column.
-            let (word, alias) = (self.at, Token::make_word(self.keyword(0), Some('"')));
-            self.at += 1;
-            self.enclose(word, vec![Token::make_word("coalesce", None)]);
-            self.respell(self.at, vec![alias]);
-            return Ok(false);
         } else if is_lateral || self.begins_table_function() {
             self.skip_table_function()?;
         } else {
