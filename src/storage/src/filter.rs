@@ -15,6 +15,10 @@ use std::sync::Arc;
 pub trait RowFilter: Any + Send + Sync + Debug {
     /// The input columns of [`RowFilter::evaluate`], in the order in which it expects them.
     fn columns(&self) -> &[ColumnId];
+    /// Those of its columns that it only tests for NULL. It may get their [presence](crate::presence_of) in their places.
+    fn null_tested(&self) -> &[ColumnId] {
+        &[]
+    }
     /// True for rows that pass; NULL counts as false. The batch has exactly the columns asked for.
     fn evaluate(&self, batch: &RecordBatch) -> Result<BooleanArray>;
     /// Whether any row of a container with these statistics can pass. True when in doubt. One answer per container.

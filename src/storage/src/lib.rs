@@ -76,7 +76,7 @@ pub use shard::temporary::TemporaryStore;
 pub use shard::{CloneSource, Shard, ShardStats};
 pub use snapshot::{
     BestRanks, IndexPosition, IndexProbe, IndexReader, Locator, Matches, OwnRows, PartRows, ScanBatch,
-    ScanPart, ScanRequest, Snapshot,
+    ScanPart, ScanRequest, Snapshot, presence_field, presence_of,
 };
 pub use version::gc::DeletionGuard;
 pub use version::manifest::{FIRST_CLOCK_TS, objects_of_state};

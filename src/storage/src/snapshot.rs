@@ -9,6 +9,7 @@ mod narrowed;
 mod own_deletes;
 pub(crate) mod part;
 mod point;
+mod presence;
 mod probe;
 mod ranked;
 mod scan;
@@ -16,6 +17,7 @@ mod widths;
 
 pub use in_order::{IndexPosition, IndexReader};
 pub(crate) use point::interleave_batches;
+pub use presence::{presence_field, presence_of};
 pub use probe::{IndexProbe, Matches};
 pub use ranked::BestRanks;
 pub use scan::PartRows;

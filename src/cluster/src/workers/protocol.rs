@@ -13,7 +13,7 @@ use std::ops::Range;
 /// The size limit of a request or a response.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// The version of distributed plans and searches, and of their messages. It is sent as the head of a plan's connections.
-pub(crate) const PLANS_VERSION: u8 = 3;
+pub(crate) const PLANS_VERSION: u8 = 4;
 
 /// The role of a stateless node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

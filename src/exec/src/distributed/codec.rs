@@ -55,8 +55,8 @@ pub(super) struct Source {
 /// An operator that datafusion-proto does not know, without its inputs.
 #[derive(Debug, Serialize, Deserialize)]
 enum Extension {
-    /// The columns by position among the table's, and the encoded filter.
-    Scan(Vec<usize>, Option<Blob>),
+    /// The columns and those of them that are only tested for NULL, by position among the table's, and the encoded filter.
+    Scan([Vec<usize>; 2], Option<Blob>),
     Unordered,
     BroadcastLimit(usize),
     /// An operator of datafusion-distributed, in its own encoding.
@@ -97,7 +97,12 @@ impl Codec {
         Ok(Blob(self.encode_expr(&filter)?.encode_to_vec()))
     }
 
-    fn decode_scan(&self, columns: Vec<usize>, filter: Option<Blob>, task: &TaskContext) -> Result<Plan> {
+    fn decode_scan(
+        &self,
+        [columns, null_tested]: [Vec<usize>; 2],
+        filter: Option<Blob>,
+        task: &TaskContext,
+    ) -> Result<Plan> {
         let Some(Source { table, layout, rows }) = &self.source else {
             return internal_err!("a task has a scan but no table");
         };
@@ -105,7 +110,7 @@ impl Codec {
         let scan = CollectionTable::new(table.clone(), false).plain_scan(columns, partitions)?;
         let context = PhysicalPlanDecodeContext::new(task, self);
         let filter = filter.map(|filter| self.decode_expr(&parse(&filter.0)?, &scan.table_schema, &context));
-        let scan = scan.with_predicate(filter.transpose()?)?;
+        let scan = scan.with_predicate(filter.transpose()?)?.with_null_tested(null_tested)?;
         Ok(Arc::new(scan.with_layout(layout.clone()).with_rows_estimate(*rows, None)))
     }
 }
@@ -190,7 +195,7 @@ impl PhysicalExtensionCodec for Codec {
     ) -> Result<()> {
         let extension = if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
             let filter = scan.predicate.as_ref().map(|it| self.encode_filter(it.expr(), &scan.table_schema));
-            Extension::Scan(scan.projection.to_vec(), filter.transpose()?)
+            Extension::Scan([scan.projection.to_vec(), scan.null_tested.clone()], filter.transpose()?)
         } else if plan.is::<UnorderedExec>() {
             Extension::Unordered
         } else if let Some(limit) = plan.downcast_ref::<BroadcastLimitExec>() {

@@ -22,6 +22,16 @@ pub(crate) enum ScanColumn {
     Table,
 }
 
+impl ScanColumn {
+    /// The column's id, if storage has it.
+    pub(crate) fn stored_id(self) -> Option<ColumnId> {
+        match self {
+            ScanColumn::Stored(id) => Some(id),
+            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
+        }
+    }
+}
+
 /// An expression and the name of the column it makes.
 pub(crate) type Output = (Arc<dyn PhysicalExpr>, String);
 

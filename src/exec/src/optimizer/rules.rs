@@ -33,6 +33,7 @@ use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::vector_groups::VectorGroupsByKey;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
 use crate::recursion::Recursions;
+use crate::scan::null_tests::PresenceForNullTests;
 use crate::search::{FirstRowsOfFusion, VectorTopK};
 use crate::settings::RuleSet;
 use crate::short_circuit::{
@@ -188,6 +189,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(EffectsOnDemand)),
         (Basic, Arc::new(KeepItemLabels)),
         (Basic, Arc::new(Stops)),
+        (All, Arc::new(PresenceForNullTests)),
         (All, Arc::new(IndexJoins)),
         (All, Arc::new(OffsetsByIndex)),
         (Basic, Arc::new(SubqueryErrorsOnDemand)),

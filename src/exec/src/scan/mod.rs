@@ -11,6 +11,7 @@ mod json_paths;
 pub(crate) mod key_lookup;
 mod near_at_start;
 mod network_conditions;
+pub(crate) mod null_tests;
 mod ordered;
 pub(crate) mod parameterized;
 pub(crate) mod partitions;
@@ -75,6 +76,8 @@ pub(crate) struct CollectionScanExec {
     pub(crate) table_columns: Arc<[ScanColumn]>,
     /// Output columns, by position in `table_schema`.
     pub(crate) projection: Arc<[usize]>,
+    /// The positions in `table_schema` of the output columns that are replaced by their presence.
+    pub(crate) null_tested: Vec<usize>,
     /// The filter, over `table_schema`.
     pub(crate) predicate: Option<Arc<Predicate>>,
     pub(crate) lookup: Option<Arc<KeyLookup>>,
@@ -133,6 +136,7 @@ impl CollectionScanExec {
             table_schema,
             table_columns: table_columns.into(),
             projection: projection.into(),
+            null_tested: Vec::new(),
             predicate: None,
             lookup: None,
             join_keys: None,
@@ -169,8 +173,8 @@ impl CollectionScanExec {
 
     /// The scan with other output columns, by their positions in the table.
     pub(crate) fn with_columns(self, projection: Vec<usize>) -> Result<Self> {
-        let (table, schema, columns) =
-            (self.table.clone(), self.table_schema.clone(), self.table_columns.to_vec());
+        let (table, columns) = (self.table.clone(), self.table_columns.to_vec());
+        let schema = null_tests::with_presence(&self.table_schema, |at| self.null_tested.contains(&at));
         let CollectionScanExec { projection, properties, .. } =
             Self::new(table, schema, columns, projection, self.partitions())?;
         Ok(CollectionScanExec { projection, properties, ..self })
@@ -262,6 +266,9 @@ impl DisplayAs for CollectionScanExec {
         let schema = self.schema();
         let columns: Vec<&str> = schema.fields().iter().map(|field| field.name().as_str()).collect();
         write!(f, "CollectionScan: {} columns=[{}]", self.table.name, columns.join(", "))?;
+        for at in &self.null_tested {
+            write!(f, ", only NULLs of={}", self.table_schema.field(*at).name())?;
+        }
         self.pruned().iter().try_for_each(|pruned| write!(f, "{pruned}"))?;
         if let Some(lookup) = &self.lookup {
             write!(f, ", key lookup={} ({} keys)", lookup.name, lookup.rows())?;

@@ -25,7 +25,7 @@ use datafusion::physical_plan::metrics::{
 use datafusion::physical_plan::stream::{RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter};
 use futures::{StreamExt, stream};
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, batch_bytes};
-use quiver_storage::{RowFilter, ScanPart, ScanRequest, Snapshot, TableLayout};
+use quiver_storage::{RowFilter, ScanPart, ScanRequest, Snapshot, TableLayout, presence_of};
 use quiver_types::{from_datafusion, to_datafusion};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -364,7 +364,8 @@ impl Reader<'_> {
         snapshot: &Snapshot,
         part: &ScanPart,
     ) -> Result<Flow> {
-        for rows in snapshot.read_part(layout, request, part)?.with_row_ids(!self.row_columns_unused()) {
+        let batches = snapshot.read_part(layout, request, part)?.with_row_ids(!self.row_columns_unused());
+        for rows in batches.with_null_tested(self.scan.null_tested_ids()) {
             let rows = rows?;
             let mut columns = self.scan.output_columns(&rows.batch, shard, &rows.row_ids);
             if self.batch_rows < BATCH_ROWS {
@@ -552,11 +553,7 @@ impl CollectionScanExec {
 
     /// The ids of the output columns that storage has, in output order.
     pub(super) fn stored_columns(&self) -> Vec<ColumnId> {
-        let stored = |column| match column {
-            ScanColumn::Stored(id) => Some(id),
-            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
-        };
-        self.outputs().filter_map(stored).collect()
+        self.outputs().filter_map(ScanColumn::stored_id).collect()
     }
 
     /// Builds the output columns from the stored columns and the rows' shard and ids.
@@ -568,8 +565,12 @@ impl CollectionScanExec {
     ) -> Vec<ArrayRef> {
         let mut stored = stored.columns().iter();
         self.outputs()
-            .map(|column| match column {
-                ScanColumn::Stored(_) => stored.next().expect("a column for each asked for").clone(),
+            .zip(self.projection.iter())
+            .map(|(column, at)| match column {
+                ScanColumn::Stored(_) => {
+                    let values = stored.next().expect("a column for each asked for");
+                    if self.null_tested.contains(at) { presence_of(values) } else { values.clone() }
+                }
                 ScanColumn::Shard => {
                     Arc::new(Int64Array::from(vec![shard.0 as i64; row_ids.len()])) as ArrayRef
                 }

@@ -299,11 +299,7 @@ impl Source {
     }
 
     pub(super) fn stored(&self, projection: &[usize]) -> Vec<ColumnId> {
-        let stored = |index: &usize| match *self.table_columns.get(*index)? {
-            ScanColumn::Stored(id) => Some(id),
-            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
-        };
-        projection.iter().filter_map(stored).collect()
+        projection.iter().filter_map(|index| self.table_columns.get(*index)?.stored_id()).collect()
     }
 
     /// Puts stored columns, row references and scores into the order of `projection`.

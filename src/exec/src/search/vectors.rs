@@ -10,7 +10,7 @@ use super::run::Execution;
 use super::sequence::Stage;
 use super::shards::Nearest;
 use crate::SearchSettings;
-use crate::expressions::columns::{ScanColumn, same};
+use crate::expressions::columns::same;
 use crate::expressions::resolve::without_rows;
 use crate::plan_nodes::Expression;
 use crate::scan::CollectionScanExec;
@@ -130,10 +130,7 @@ impl VectorRanking {
     ) -> datafusion::error::Result<Option<VectorRanking>> {
         let table = &scan.table_schema;
         let column = order.measured.downcast_ref::<Column>().map(Column::index);
-        let stored = column.and_then(|column| match scan.table_columns[column] {
-            ScanColumn::Stored(id) => Some(id),
-            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
-        });
+        let stored = column.and_then(|column| scan.table_columns[column].stored_id());
         let measured = (&order.measured, metric);
         let index =
             scan.layout.as_ref().and_then(|layout| choose(&scan.table, layout, measured, stored, filters));

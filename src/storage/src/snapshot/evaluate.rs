@@ -1,6 +1,7 @@
 //! Evaluates a filter for some rows of a part, over their stored columns and the cached fields of their documents.
 
 use super::part::Part;
+use super::presence::Positions;
 use crate::{FieldFilter, RowFilter, Segment, TableLayout, batch_of};
 use arrow::array::{Array, UInt32Array};
 use arrow::buffer::BooleanBuffer;
@@ -83,10 +84,9 @@ fn mask_of(
     range: Range<u32>,
     seen: Option<&[u32]>,
 ) -> Result<BooleanBuffer> {
-    let read = |filter: &dyn RowFilter| match seen {
-        Some(rows) => container.take(layout, filter.columns(), rows),
-        None => container.read(layout, filter.columns(), range.clone()),
-    };
+    let rows = seen.map_or(Positions::Range(range.clone()), Positions::Listed);
+    let read =
+        |filter: &dyn RowFilter| container.read_tested(layout, filter.columns(), filter.null_tested(), &rows);
     let reads_most = range.len() >= FIELD_ROWS_MIN && seen.is_none_or(|rows| 2 * rows.len() >= range.len());
     let (filter, batch) = match container {
         // If a field cannot be extracted, fall back to the plain filter, which may never reach the offending document.

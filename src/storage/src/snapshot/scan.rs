@@ -4,6 +4,7 @@ use super::candidates::IndexedFilter;
 use super::cold_indexes::prefetch_candidates;
 use super::evaluate::{UNMEASURED_ROWS_MAX, evaluate};
 use super::part::Part;
+use super::presence::Positions;
 use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
 use crate::filter::Matched;
 use crate::indexes::lookup::{near_candidates, partition_key_candidates};
@@ -122,6 +123,7 @@ impl Snapshot {
             bytes_max,
             rows,
             has_row_ids: true,
+            null_tested: Vec::new(),
         })
     }
 }
@@ -147,6 +149,7 @@ pub struct PartRows<'a> {
     /// The number of rows in the next batch.
     rows: usize,
     has_row_ids: bool,
+    null_tested: Vec<ColumnId>,
 }
 
 impl Iterator for PartRows<'_> {
@@ -174,16 +177,22 @@ impl PartRows<'_> {
         PartRows { has_row_ids: are_wanted, ..self }
     }
 
+    /// Returns the [presence](crate::presence_of) of these columns in their places.
+    pub fn with_null_tested(self, columns: Vec<ColumnId>) -> Self {
+        PartRows { null_tested: columns, ..self }
+    }
+
     fn read(&self, rows: Range<u32>) -> Result<ScanBatch> {
+        let read = |rows| self.container.read_tested(self.layout, self.columns, &self.null_tested, &rows);
         match &self.chosen {
             Some(chosen) => {
                 let rows = &chosen[rows.start as usize..rows.end as usize];
-                let batch = self.container.take(self.layout, self.columns, rows)?;
+                let batch = read(Positions::Listed(rows))?;
                 let row_ids = self.has_row_ids.then(|| self.container.row_ids(rows)).transpose()?;
                 Ok(ScanBatch { batch, row_ids: row_ids.unwrap_or_default() })
             }
             None => {
-                let batch = self.container.read(self.layout, self.columns, rows.clone())?;
+                let batch = read(Positions::Range(rows.clone()))?;
                 let row_ids = self.has_row_ids.then(|| self.container.row_id_range(rows)).transpose()?;
                 Ok(ScanBatch { batch, row_ids: row_ids.unwrap_or_default().into_owned() })
             }

@@ -16,6 +16,7 @@ use crate::expressions::lists::Listed;
 use crate::expressions::resolve::Unknowns;
 use crate::scalar::one_row::compared;
 use crate::scan::index_conditions::{self, Constraints};
+use crate::scan::null_tests::{null_tested, with_presence};
 use crate::scan::stored_form::in_stored_form;
 use crate::short_circuit::has_fence;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder};
@@ -74,11 +75,7 @@ impl Predicate {
 
     /// The ids of a scan's columns that storage has.
     pub(crate) fn ids(columns: &[ScanColumn]) -> Vec<Option<ColumnId>> {
-        let id = |column: &ScanColumn| match column {
-            ScanColumn::Stored(id) => Some(*id),
-            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
-        };
-        columns.iter().map(id).collect()
+        columns.iter().map(|column| column.stored_id()).collect()
     }
 
     pub(crate) fn expr(&self) -> &Arc<dyn PhysicalExpr> {
@@ -208,6 +205,7 @@ pub(crate) struct ExprFilter {
     for_indexes: OnceLock<Arc<dyn PhysicalExpr>>,
     constraints: OnceLock<Constraints>,
     over_fields: OnceLock<Option<FieldFilter>>,
+    null_tested: OnceLock<Vec<ColumnId>>,
     /// The filter as query nodes receive it, if they can evaluate it.
     pub(crate) encoded: OnceLock<Option<Vec<u8>>>,
     /// Whether conjuncts are evaluated with short-circuiting. It is set from the start for a fenced predicate, and otherwise
@@ -238,6 +236,7 @@ impl ExprFilter {
             for_indexes,
             constraints,
             over_fields,
+            null_tested: OnceLock::new(),
             encoded,
             in_turn,
         }
@@ -327,9 +326,22 @@ impl RowFilter for ExprFilter {
         &self.of.columns
     }
 
+    fn null_tested(&self) -> &[ColumnId] {
+        self.null_tested.get_or_init(|| {
+            let tested = null_tested(&self.of.predicate, &self.of.schema);
+            tested.into_iter().filter_map(|at| self.of.columns.get(at).copied()).collect()
+        })
+    }
+
     fn evaluate(&self, batch: &RecordBatch) -> Result<BooleanArray> {
-        let rows = batch.num_rows();
-        let batch = batch_of(self.of.schema.clone(), batch.columns().to_vec(), rows)?;
+        let is_presence = |at: usize| {
+            batch.column(at).as_boolean_opt().is_some() && self.of.schema.field(at).data_type().is_nested()
+        };
+        let schema = match (0..batch.num_columns()).any(is_presence) {
+            true => with_presence(&self.of.schema, is_presence),
+            false => self.of.schema.clone(),
+        };
+        let batch = batch_of(schema, batch.columns().to_vec(), batch.num_rows())?;
         if !self.in_turn.load(Ordering::Relaxed) {
             match passes(&self.of.predicate, &batch) {
                 Err(_) if split_conjunction(&self.of.predicate).len() > 1 => {
