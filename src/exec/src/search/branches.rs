@@ -14,29 +14,24 @@ use super::candidates::CANDIDATES_MAX;
 use super::carried_distance::with_carried_distances;
 use super::groups::Grouped;
 use super::members::{Members, expected_rows};
-use super::pattern::NearestOrder;
 use super::sequence::Resumption;
-use super::shards::{Wanted, score_column};
+use super::shards::Wanted;
 use super::words::WeightedWords;
 use super::{Goal, Pipeline, SearchExec, fusion};
-use crate::expressions::columns::Output;
 use crate::operators::rounds::{
     Resumable, Round, Rounds, SortedRoundsExec, Step, TopKRoundsExec, candidates_for, has_volatile,
     is_repeatable,
 };
 use crate::plan_nodes::{Expression, Plan, windows_of};
-use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
-use datafusion::physical_expr::PhysicalSortExpr;
-use datafusion::physical_expr::expressions::{CastExpr, Column, is_not_null};
+use datafusion::physical_expr::expressions::{CastExpr, is_not_null};
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
-use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
 use std::sync::Arc;
@@ -101,9 +96,7 @@ impl Branch {
 
     /// Takes the candidates from several BM25 indexes, if the key is a weighted sum of their scores.
     fn by_weighted_words(self, pipeline: Pipeline, key: &Expression, goal: Goal) -> Result<Branch> {
-        let Some(search) = WeightedWords::search(pipeline, self.all.schema(), key, goal)? else {
-            return Ok(self);
-        };
+        let Some(search) = WeightedWords::search(pipeline, &self.all, key, goal)? else { return Ok(self) };
         let (search, resumption) = search.for_first_round();
         let known: Plan = Arc::new(FilterExec::try_new(is_not_null(key.clone())?, Arc::new(search))?);
         let (candidates, resumption) = (Some(known), Some(resumption));
@@ -172,44 +165,6 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
         reset_plan_states(with_carried_distances(plan)?)
     };
     UnionExec::try_new(branches.into_iter().map(best).collect::<Result<_>>()?).map(Some)
-}
-
-/// A plan with the first rows of a sort of one table, if its only key is a weighted sum of BM25 scores.
-///
-/// The rows without a query word all tie, and the search returns only as many of them as it needs. If the sort ordered them by their
-/// other columns, the further rows of a later page would displace those of earlier pages. It therefore breaks ties by the position
-/// that the search gives each row, and the complete plan is a search too, so that it gives the same positions.
-pub(super) fn sorted_by_weighted_words(sort: &SortExec, wanted: Wanted) -> Result<Option<Plan>> {
-    let (key, columns) = (sort.expr().first(), sort.input().schema());
-    let Some(mut pipeline) = Pipeline::below(sort.input())? else { return Ok(None) };
-    let is_single =
-        NearestOrder::of(&pipeline.over_table(key.expr.clone())?, key.options.descending).is_some();
-    if is_single || !is_repeatable(sort.input()) {
-        return Ok(None);
-    }
-    pipeline.outputs.push((score_column(&pipeline.scan.table_schema), "position".to_owned()));
-    let mut fields = columns.fields().to_vec();
-    fields.push(Arc::new(Field::new("position", DataType::Float64, true)));
-    let schema = Arc::new(Schema::new_with_metadata(fields, columns.metadata().clone()));
-    let search = |wanted: Wanted| {
-        let goal = Goal { options: key.options, wanted, matches_only: false };
-        WeightedWords::search(pipeline.clone(), schema.clone(), &key.expr, goal)
-    };
-    let Some(first) = search(wanted)? else { return Ok(None) };
-    let Some(all) = search(Wanted::first(usize::MAX, false))? else { return Ok(None) };
-    let (first, resumption) = first.for_first_round();
-    let known: Plan = Arc::new(FilterExec::try_new(is_not_null(key.expr.clone())?, Arc::new(first))?);
-    let (all, limit) = (Arc::new(all) as Plan, candidates_max(usize::MAX, wanted.page));
-    let rounds = TopKRoundsExec::new([known, all], wanted.k, limit, widened, crate::spill::execute);
-    let rounds =
-        reset_plan_states(Arc::new(rounds.resuming(wanted.page, Some(resumption as Arc<dyn Resumable>))))?;
-    let column = |at: usize| Arc::new(Column::new(schema.field(at).name(), at)) as Expression;
-    let mut order = sort.expr().clone();
-    order.extend([PhysicalSortExpr::new_default(column(columns.fields().len()))]);
-    let sorted: Plan = Arc::new(SortExec::new(order, rounds).with_fetch(Some(wanted.k)));
-    let outputs: Vec<Output> =
-        (0..columns.fields().len()).map(|at| (column(at), schema.field(at).name().clone())).collect();
-    Ok(Some(Arc::new(ProjectionExec::try_new(outputs, sorted)?)))
 }
 
 /// A plan with the rows of a sort without a limit, which searches for them as they are read. `None` if no single search can.

@@ -166,12 +166,6 @@ fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<
         false => below_volatile_filter(sort.input(), first.expr.clone(), first.options, wanted)?,
     };
     let is_repeated = !shared.is_empty();
-    if !ties
-        && !is_repeated
-        && let Some(plan) = branches::sorted_by_weighted_words(sort, wanted)?
-    {
-        return Ok(Some(plan));
-    }
     let input = match pulled {
         None => first_rows_of_sort(sort.input(), first, wanted, is_repeated)?,
         pulled => pulled,

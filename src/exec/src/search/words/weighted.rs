@@ -3,7 +3,7 @@
 
 use super::WordRanking;
 use crate::expressions::resolve::without_rows;
-use crate::plan_nodes::Expression;
+use crate::plan_nodes::{Expression, Plan};
 use crate::search::Goal;
 use crate::search::exec::SearchExec;
 use crate::search::fusion::{Sums, fill};
@@ -12,7 +12,6 @@ use crate::search::pattern::{NearestOrder, Pipeline, is_constant, number, operan
 use crate::search::ranking::Ranking;
 use crate::search::run::Execution;
 use crate::search::shards::Wanted;
-use arrow::datatypes::SchemaRef;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
@@ -61,11 +60,11 @@ pub(in crate::search) struct WeightedWords {
 }
 
 impl WeightedWords {
-    /// The search for the rows of a pipeline with the output columns `schema`. It counts a NULL text as one without a query word,
-    /// so the caller must reject the rows whose key is NULL. Returns `None` if the key is no such sum.
+    /// The search for the rows of `plan`, which `pipeline` describes. It counts a NULL text as one without a query word, so the
+    /// caller must reject the rows whose key is NULL. Returns `None` if the key is no such sum.
     pub(in crate::search) fn search(
         pipeline: Pipeline,
-        schema: SchemaRef,
+        plan: &Plan,
         key: &Expression,
         goal: Goal,
     ) -> DfResult<Option<SearchExec>> {
@@ -81,24 +80,19 @@ impl WeightedWords {
             rankings.push((weight, words));
         }
         let sum = WeightedWords { terms: rankings, matches_only: goal.matches_only };
-        goal.planned(pipeline, Ranking::WeightedWords(sum), None, schema).map(Some)
+        goal.planned(pipeline, Ranking::WeightedWords(sum), None, plan.schema()).map(Some)
     }
 
-    /// The best rows, in order. Unless only matches are wanted, the distance of each is its position, which is the same for every k.
+    /// The best rows, each with its sum as its distance.
     pub(in crate::search) fn hits(&self, run: &Execution<'_>, wanted: Wanted) -> Result<Hits> {
         let weights: Option<Vec<f64>> = self.terms.iter().map(|(weight, _)| weight.positive()).collect();
         // With any other weight, the matches need not come first. Rounds without candidates leave the rows to their complete plan.
-        if weights.is_none() && run.search.resumption.is_some() {
-            return Ok(Hits::default());
-        }
-        let matches = || weights.as_deref().map_or_else(|| Ok(Hits::default()), |it| self.matches(run, it));
+        let Some(weights) = weights else { return Ok(Hits::default()) };
         if !self.matches_only {
-            let mut hits = fill(matches()?, run, wanted)?;
-            (0..hits.len()).for_each(|at| hits.set_distance(at, at as f64));
-            return Ok(hits);
+            return fill(self.matches(run, &weights)?, run, wanted);
         }
         let best = || -> Result<Option<Hits>> {
-            let mut hits = matches()?;
+            let mut hits = self.matches(run, &weights)?;
             hits.keep_best_scores(wanted);
             Ok(Some(hits))
         };
