@@ -96,3 +96,25 @@ def test_long_values_are_fetched_for_the_rows_that_remain(connection) -> None:
         assert not re.search(r"CollectionScan: docs columns=\[[^]]*\b(body|v)\b", plan), plan
     plan = plan_of(connection, f"SELECT count(*) FROM (SELECT docs.*, count(tag) {joined} GROUP BY id) s")
     assert not re.search(r"FetchColumns|CollectionScan: docs columns=\[[^]]*\b(body|v)\b", plan), plan
+
+
+def test_samples_and_filtered_windows_fetch_the_vectors_of_their_own_rows(connection) -> None:
+    connection.execute("UPDATE docs SET at = at + 1 WHERE id % 50 = 0")
+    numbered = "(SELECT *, row_number() OVER (PARTITION BY id % 30 ORDER BY at + 0, id) AS n FROM docs) s"
+    for source, counts in [
+        ("docs TABLESAMPLE SYSTEM (5)", range(200, 600)),
+        ("docs d TABLESAMPLE BERNOULLI (5) REPEATABLE (1)", range(200, 600)),
+        ("docs WHERE random() < 0.1 AND id % 2 = 0", range(200, 600)),
+        ("docs ORDER BY random() LIMIT 7", [7]),
+        (f"{numbered} WHERE n = 2", [30]),
+    ]:
+        query = f"SELECT id, v::real[] FROM {source}"
+        plan = plan_of(connection, query)
+        assert "FetchColumns: [docs.v]" in plan, plan
+        for _ in range(3):
+            rows = connection.execute(query, prepare=True).fetchall()
+            assert len(rows) in counts, query
+            assert all(vector == [id] * 100 for id, vector in rows), query
+    seeded = "FROM docs TABLESAMPLE BERNOULLI (5) REPEATABLE (1) ORDER BY id"
+    narrow, wide = (connection.execute(f"SELECT {columns} {seeded}").fetchall() for columns in ["id", "id, body"])
+    assert narrow == [row[:1] for row in wide]

@@ -35,7 +35,7 @@ pub use extensions::fuzzystrmatch;
 pub use extensions::hstore_rows;
 pub use extensions::pgcrypto;
 pub use extensions::uuid_ossp;
-pub use sampling::sampled;
+pub use sampling::{SAMPLED_BY_SEED, sampled};
 pub use tuple_id::{TUPLE_ID, row_id_of};
 mod vectors;
 

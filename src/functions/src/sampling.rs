@@ -7,10 +7,13 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+/// The name of the function that decides by a seed.
+pub const SAMPLED_BY_SEED: &str = "sampled by seed";
+
 /// `sampled(percent)` draws anew for each row. With `is_repeatable`, `sampled(percent, seed, shard, row)` hashes the row's place.
 pub fn sampled(is_repeatable: bool) -> Function {
     match is_repeatable {
-        true => Function::new("sampled by seed", Volatility::Immutable, SqlType::Bool, by_place),
+        true => Function::new(SAMPLED_BY_SEED, Volatility::Immutable, SqlType::Bool, by_place),
         false => Function::new("sampled", Volatility::Volatile, SqlType::Bool, |args| {
             kept(args, |_| rand::random())
         }),

@@ -1,5 +1,6 @@
 //! Fetches long values after a `LIMIT`, so that joins, groups, windows and sorts do not copy them for the rows that it discards.
-//! Without a limit, the long columns of `GROUP BY` a primary key are fetched after the groups.
+//! Without a limit, they are fetched after the groups of `GROUP BY` a primary key, after a random sample, and after a filter on a
+//! window function.
 //!
 //! Until then, such a column keeps its name and position, but holds the id of its row.
 //!
@@ -17,6 +18,7 @@ use super::passed_columns::{among_inputs, columns, over, source};
 use crate::QueryContext;
 use crate::context::Statement;
 use crate::expressions::distances::is_distance;
+use crate::expressions::effects::may_change;
 use crate::expressions::subqueries::subquery_of;
 use crate::operators::fetch_columns::{FetchColumns, FetchedColumn, Order};
 use crate::plan_nodes::locks_rows;
@@ -32,6 +34,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{
     Aggregate, Expr, Extension, FetchType, LogicalPlan, Projection, SkipType, Sort, TableScan,
 };
+use quiver_functions::SAMPLED_BY_SEED;
 use std::sync::Arc;
 
 /// The most rows that are fetched late. Each may need a block of its own.
@@ -48,7 +51,9 @@ pub(crate) fn fetched_late(state: &SessionState, plan: LogicalPlan) -> Result<Lo
     let statement = state.config().get_extension::<QueryContext>();
     let statement = statement.filter(|it| it.methods.rules == RuleSet::All && it.query_nodes.is_none());
     let Some(statement) = statement else { return Ok(plan) };
-    let discards_rows = |node: &LogicalPlan| Ok(page_of(node).is_some() || is_grouped(node));
+    let discards_rows = |node: &LogicalPlan| {
+        Ok(page_of(node).is_some() || is_grouped(node) || is_sample(node) || filters_window(node))
+    };
     // A search reads the columns of only the rows that it has found.
     let searches = |node: &LogicalPlan| {
         let visited = node.apply_expressions(|expr| Ok(if is_search_key(expr) { Stop } else { Continue }));
@@ -57,38 +62,55 @@ pub(crate) fn fetched_late(state: &SessionState, plan: LogicalPlan) -> Result<Lo
     if !plan.exists(discards_rows)? || plan.exists(searches)? || locks_rows(&plan) {
         return Ok(plan);
     }
-    rewritten(plan, false, statement.as_ref()).data()
+    rewritten(plan, Above::default(), statement.as_ref()).data()
 }
 
-/// Puts a fetch above the topmost limits and groups that gain by it. Groups stay as they are below a limit, which may find its first groups through an index.
-fn rewritten(
-    node: LogicalPlan,
-    is_limited: bool,
-    statement: &dyn Statement,
-) -> Result<Transformed<LogicalPlan>> {
+/// The operators above a node that may pass a demand down to its scans, which a fetch would stop.
+#[derive(Clone, Copy, Default)]
+struct Above {
+    limit: bool,
+    join: bool,
+}
+
+/// Puts a fetch above the topmost nodes that gain by it.
+fn rewritten(node: LogicalPlan, above: Above, statement: &dyn Statement) -> Result<Transformed<LogicalPlan>> {
     let new = match page_of(&node) {
         Some((skipped, rows)) => {
-            let is_copied =
-                |path: &[Place<'_>]| skipped >= SKIPPED_ROWS_MIN || path.iter().any(|it| copies_rows(it.0));
+            let is_copied = |path: &[Place<'_>]| {
+                skipped >= SKIPPED_ROWS_MIN || path.iter().any(|it| copies_rows(it.0) || shuffles(it.0))
+            };
             with_fetch(&node, late_columns(&node, rows, is_copied, statement), Order::OfInput)?
         }
-        None if is_limited => None,
+        None if above.limit => None,
         None if let LogicalPlan::Projection(list) = &node
             && is_grouped(&list.input) =>
         {
             return without_unread_keys(node, statement)?
-                .transform_data(|node| node.map_children(|it| rewritten(it, false, statement)));
+                .transform_data(|node| node.map_children(|it| rewritten(it, above, statement)));
         }
         None if is_grouped(&node) => {
             with_fetch(&node, late_columns(&node, 0, |_| true, statement), Order::OfTable)?
         }
+        None if above.join => None,
+        None if is_sample(&node) => {
+            with_fetch(&node, late_columns(&node, 0, |_| true, statement), Order::OfInput)?
+        }
+        None if filters_window(&node) => {
+            let mut columns = late_columns(&node, 0, |_| true, statement);
+            // Many rows may pass, in any order. Only local vectors can be read one by one at no extra cost.
+            columns.retain(|it| {
+                fixed_width(node.schema().field(it.reference).data_type()).is_some()
+                    && statement.unrecorded_snapshots(&it.table).is_ok_and(|shards| shards[0].is_local())
+            });
+            with_fetch(&node, columns, Order::OfInput)?
+        }
         None => None,
     };
-    let is_limited =
-        is_limited || matches!(node, LogicalPlan::Limit(_) | LogicalPlan::Sort(Sort { fetch: Some(_), .. }));
+    let is_limit = matches!(node, LogicalPlan::Limit(_) | LogicalPlan::Sort(Sort { fetch: Some(_), .. }));
+    let above = Above { limit: above.limit || is_limit, join: above.join || node.inputs().len() > 1 };
     match new {
         Some(new) => Ok(Transformed::yes(new)),
-        None => node.map_children(|input| rewritten(input, is_limited, statement)),
+        None => node.map_children(|input| rewritten(input, above, statement)),
     }
 }
 
@@ -116,6 +138,40 @@ fn is_grouped(node: &LogicalPlan) -> bool {
         },
         _ => false,
     }
+}
+
+/// Whether an expression gives random values and has no effects.
+fn is_random(expr: &Expr) -> bool {
+    let is_seeded =
+        |part: &Expr| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == SAMPLED_BY_SEED));
+    (expr.is_volatile() || expr.exists(is_seeded).unwrap_or(false)) && !may_change(expr)
+}
+
+/// Whether a node takes a random sample of a table's rows.
+fn is_sample(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Filter(filter) = node else { return false };
+    let mut input = filter.input.as_ref();
+    while let LogicalPlan::SubqueryAlias(alias) = input {
+        input = &alias.input;
+    }
+    matches!(input, LogicalPlan::TableScan(_)) && is_random(&filter.predicate)
+}
+
+/// Whether a node sorts by a random key, for which no index and no bound lets the scan skip a row.
+fn shuffles(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Sort(sort) = node else { return false };
+    let Some(key) = sort.expr.first() else { return false };
+    match (sort.input.as_ref(), key.expr.try_as_col()) {
+        (LogicalPlan::Projection(list), Some(key)) => {
+            list.schema.maybe_index_of_column(key).is_some_and(|at| is_random(&list.expr[at]))
+        }
+        _ => is_random(&key.expr),
+    }
+}
+
+/// Whether a node filters the rows of a window, as `row_number() = 1` does.
+fn filters_window(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Filter(filter) if matches!(*filter.input, LogicalPlan::Window(_)))
 }
 
 /// The long columns of a node that nothing below it reads, among those whose paths pass a test.
