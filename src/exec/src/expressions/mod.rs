@@ -9,5 +9,6 @@ pub(crate) mod implication;
 pub(crate) mod large_constant;
 pub(crate) mod lists;
 pub(crate) mod params;
+pub(crate) mod presence;
 pub(crate) mod resolve;
 pub(crate) mod subqueries;

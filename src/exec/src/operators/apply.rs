@@ -4,7 +4,9 @@
 use crate::context::BATCH_ROWS;
 use crate::correlated::{Gives, several_rows};
 use crate::expressions::distances::is_distance;
+use crate::expressions::presence::with_presence;
 use crate::scan::filter::passes;
+use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
 use crate::simplify::has_count;
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_empty_array, new_null_array};
 use arrow::compute::{concat, concat_batches, take};
@@ -28,6 +30,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt, future};
 use quiver_base::batch_bytes;
+use quiver_storage::presence_of;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -101,6 +104,8 @@ pub(crate) struct LateralApplyExec {
     gives: Gives,
     /// The condition that an outer row must satisfy for the inner query to run.
     when: Option<Arc<dyn PhysicalExpr>>,
+    /// The outer columns that are replaced by their presence in the pairs.
+    unread: Vec<usize>,
     schema: SchemaRef,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
@@ -117,7 +122,36 @@ impl LateralApplyExec {
     ) -> Self {
         let properties = properties(&outer, &schema);
         let metrics = ExecutionPlanMetricsSet::new();
-        LateralApplyExec { outer, inner, bindings, gives, when, schema, properties, metrics }
+        LateralApplyExec {
+            outer,
+            inner,
+            bindings,
+            gives,
+            when,
+            unread: Vec::new(),
+            schema,
+            properties,
+            metrics,
+        }
+    }
+
+    /// The operator with the presence of the long outer columns whose values are not needed above it. Returns `None` if it repeats none.
+    pub(crate) fn without_unread(&self, is_needed: &[bool]) -> Option<Self> {
+        let is_long = |at: usize| {
+            fixed_width(self.schema.field(at).data_type()).is_none_or(|bytes| bytes > VARYING_BYTES)
+        };
+        let outer = 0..self.outer.schema().fields().len();
+        let unread: Vec<usize> = outer.filter(|at| !is_needed[*at] && is_long(*at)).collect();
+        if unread.is_empty() || !matches!(self.gives, Gives::Rows | Gives::RowsOrNulls) {
+            return None;
+        }
+        let schema = with_presence(&self.schema, |at| unread.contains(&at));
+        Some(LateralApplyExec {
+            unread,
+            properties: properties(&self.outer, &schema),
+            schema,
+            ..self.clone()
+        })
     }
 
     /// The query that runs for each outer row.
@@ -246,7 +280,12 @@ impl LateralApplyExec {
     }
 
     /// The outer rows with what was found for them.
-    fn beside(&self, outer: RecordBatch, mut inner: InnerRows) -> Result<Pairs> {
+    fn beside(&self, mut outer: RecordBatch, mut inner: InnerRows) -> Result<Pairs> {
+        if !self.unread.is_empty() {
+            let (schema, mut columns, _) = outer.into_parts();
+            self.unread.iter().for_each(|at| columns[*at] = presence_of(&columns[*at]));
+            outer = RecordBatch::try_new(with_presence(&schema, |at| self.unread.contains(&at)), columns)?;
+        }
         if inner.of.is_empty() {
             let given = &self.schema.fields()[outer.num_columns()..];
             inner.columns = given.iter().map(|field| new_empty_array(field.data_type())).collect();

@@ -15,6 +15,7 @@ pub(crate) mod physical_passes;
 pub(crate) mod query_planner;
 pub(crate) mod rules;
 pub(crate) mod top_k_pushdown;
+mod unread_values;
 mod vector_groups;
 pub(crate) mod volatile_after_sort;
 mod window_reach;

@@ -30,10 +30,10 @@ use crate::optimizer::kept_sorts::KeepObservedSorts;
 use crate::optimizer::nested_unions::FlattenUnions;
 use crate::optimizer::operands_once::OperandsOnce;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
+use crate::optimizer::unread_values::SkipUnreadValues;
 use crate::optimizer::vector_groups::VectorGroupsByKey;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
 use crate::recursion::Recursions;
-use crate::scan::null_tests::PresenceForNullTests;
 use crate::search::{FirstRowsOfFusion, VectorTopK};
 use crate::settings::RuleSet;
 use crate::short_circuit::{
@@ -189,7 +189,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(EffectsOnDemand)),
         (Basic, Arc::new(KeepItemLabels)),
         (Basic, Arc::new(Stops)),
-        (All, Arc::new(PresenceForNullTests)),
+        (All, Arc::new(SkipUnreadValues)),
         (All, Arc::new(IndexJoins)),
         (All, Arc::new(OffsetsByIndex)),
         (Basic, Arc::new(SubqueryErrorsOnDemand)),

@@ -11,7 +11,6 @@ mod json_paths;
 pub(crate) mod key_lookup;
 mod near_at_start;
 mod network_conditions;
-pub(crate) mod null_tests;
 mod ordered;
 pub(crate) mod parameterized;
 pub(crate) mod partitions;
@@ -31,6 +30,7 @@ pub(crate) use self::inline::FOUND_AT_ONCE_MAX;
 pub(crate) use self::ordered::{ASCENDING, OrderedScanExec};
 use crate::context::Statement;
 use crate::expressions::columns::{Output, ScanColumn, substitute};
+use crate::expressions::presence::with_presence;
 use crate::scan::filter::{Predicate, indexed_column};
 use crate::scan::key_lookup::KeyLookup;
 use crate::scan::parameterized::ENTRY_COST;
@@ -174,10 +174,23 @@ impl CollectionScanExec {
     /// The scan with other output columns, by their positions in the table.
     pub(crate) fn with_columns(self, projection: Vec<usize>) -> Result<Self> {
         let (table, columns) = (self.table.clone(), self.table_columns.to_vec());
-        let schema = null_tests::with_presence(&self.table_schema, |at| self.null_tested.contains(&at));
+        let schema = with_presence(&self.table_schema, |at| self.null_tested.contains(&at));
         let CollectionScanExec { projection, properties, .. } =
             Self::new(table, schema, columns, projection, self.partitions())?;
         Ok(CollectionScanExec { projection, properties, ..self })
+    }
+
+    /// The scan with the presence of some columns in their places. The columns are given by their positions in the table.
+    pub(crate) fn with_null_tested(mut self, columns: Vec<usize>) -> Result<Self> {
+        self.long_columns.retain(|(at, _)| !columns.contains(at));
+        self.null_tested = columns;
+        let projection = self.projection.to_vec();
+        self.with_columns(projection)
+    }
+
+    /// The ids of the columns whose presence the scan returns.
+    fn null_tested_ids(&self) -> Vec<ColumnId> {
+        self.null_tested.iter().filter_map(|at| self.table_columns[*at].stored_id()).collect()
     }
 
     pub(crate) fn with_lookup(mut self, lookup: Option<KeyLookup>) -> Self {

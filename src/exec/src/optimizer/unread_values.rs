@@ -1,16 +1,18 @@
-//! Lets a scan skip the vectors of a column that is only tested for NULL, as in `count(v)` and `v IS NOT NULL`.
+//! Replaces long values that no operator reads with their [presence](quiver_storage::presence_of), where they would be costly:
 //!
-//! The scan returns the column's [presence](quiver_storage::presence_of) in its place. These tests work on values of any type, so
-//! the operators above keep their expressions, and only their schemas change.
+//! - A scan skips the vectors of a column that is only tested for NULL, as in `count(v)` and `v IS NOT NULL`.
+//! - A lateral join does not repeat an array, a text or a document for each of its items, which would take quadratic time.
+//!
+//! The operators above keep their expressions, and only their schemas change.
 
-use super::CollectionScanExec;
-use crate::plan_nodes::{Expression, Plan};
-use arrow::datatypes::{DataType, Schema, SchemaRef};
+use crate::expressions::presence::{Values, is_vector};
+use crate::operators::apply::LateralApplyExec;
+use crate::plan_nodes::Plan;
+use crate::scan::CollectionScanExec;
 use datafusion::common::JoinSide;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
-use datafusion::physical_expr::expressions::{Column, IsNotNullExpr, IsNullExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -20,21 +22,19 @@ use datafusion::physical_plan::joins::utils::build_join_schema;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{Partitioning, replace_children_if_necessary};
-use quiver_base::ColumnId;
-use quiver_storage::presence_field;
 use std::sync::Arc;
 
 /// The rule.
 #[derive(Debug)]
-pub(crate) struct PresenceForNullTests;
+pub(crate) struct SkipUnreadValues;
 
-impl PhysicalOptimizerRule for PresenceForNullTests {
+impl PhysicalOptimizerRule for SkipUnreadValues {
     fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
-        let reads_vectors = |node: &Plan| {
-            Ok(node.is::<CollectionScanExec>()
-                && node.schema().fields().iter().any(|field| is_vector(field.data_type())))
+        let may_gain = |node: &Plan| {
+            let has_vectors = || node.schema().fields().iter().any(|field| is_vector(field.data_type()));
+            Ok(node.is::<LateralApplyExec>() || node.is::<CollectionScanExec>() && has_vectors())
         };
-        if !plan.exists(reads_vectors)? {
+        if !plan.exists(may_gain)? {
             return Ok(plan);
         }
         let all = Values::all(&plan.schema());
@@ -42,71 +42,12 @@ impl PhysicalOptimizerRule for PresenceForNullTests {
     }
 
     fn name(&self) -> &str {
-        "presence_for_null_tests"
+        "skip_unread_values"
     }
 
     fn schema_check(&self) -> bool {
         true
     }
-}
-
-fn is_vector(ty: &DataType) -> bool {
-    matches!(ty, DataType::FixedSizeList(..))
-}
-
-/// For each column of a schema, whether its values are needed.
-#[derive(Clone)]
-struct Values(Vec<bool>);
-
-impl Values {
-    fn all(schema: &Schema) -> Values {
-        Values(vec![true; schema.fields().len()])
-    }
-
-    fn none(schema: &Schema) -> Values {
-        Values(vec![false; schema.fields().len()])
-    }
-
-    /// Adds the columns that an expression reads other than in a test for NULL.
-    fn add(&mut self, expr: &Expression) {
-        let is_null_test = expr.is::<IsNullExpr>() || expr.is::<IsNotNullExpr>();
-        match expr.downcast_ref::<Column>() {
-            Some(column) => self.0[column.index()] = true,
-            None => expr.children().into_iter().for_each(|part| self.add_unless_column(part, !is_null_test)),
-        }
-    }
-
-    /// Like [`Values::add`], but a bare column counts only if `is_needed`.
-    fn add_unless_column(&mut self, expr: &Expression, is_needed: bool) {
-        if is_needed || !expr.is::<Column>() {
-            self.add(expr);
-        }
-    }
-
-    /// The positions in an operator's input of the outputs whose values are needed. `kept` is its projection.
-    fn below<'a>(&'a self, kept: Option<&'a [usize]>) -> impl Iterator<Item = usize> + 'a {
-        (0..self.0.len()).filter(|at| self.0[*at]).map(move |at| kept.map_or(at, |kept| kept[at]))
-    }
-}
-
-/// The positions of the vector columns that a condition only tests for NULL. It reads all columns of `schema`.
-pub(super) fn null_tested(condition: &Expression, schema: &Schema) -> Vec<usize> {
-    let vectors = (0..schema.fields().len()).filter(|at| is_vector(schema.field(*at).data_type()));
-    let mut vectors: Vec<usize> = vectors.collect();
-    if !vectors.is_empty() {
-        let mut values = Values::none(schema);
-        values.add(condition);
-        vectors.retain(|at| !values.0[*at]);
-    }
-    vectors
-}
-
-/// A schema in which some columns are replaced by their presence.
-pub(super) fn with_presence(schema: &Schema, is_replaced: impl Fn(usize) -> bool) -> SchemaRef {
-    let fields = schema.fields().iter().enumerate();
-    let fields =
-        fields.map(|(at, field)| if is_replaced(at) { presence_field(field) } else { field.clone() });
-    Arc::new(Schema::new_with_metadata(fields.collect::<Vec<_>>(), schema.metadata().clone()))
 }
 
 /// A plan that may return the presence of each column whose values are not needed.
@@ -124,6 +65,8 @@ fn narrowed(plan: Plan, needed: &Values) -> Result<Plan> {
             Ok(Arc::new(scan.clone().with_null_tested(tested)?))
         };
     }
+    let lateral = plan.downcast_ref::<LateralApplyExec>().and_then(|it| it.without_unread(&needed.0));
+    let plan = lateral.map_or(plan, |it| Arc::new(it) as Plan);
     let all = || plan.children().iter().map(|input| Values::all(&input.schema())).collect();
     let of_inputs: Vec<Values> = needed_of_inputs(&plan, needed).unwrap_or_else(all);
     let inputs = plan.children().into_iter().zip(&of_inputs);
@@ -194,19 +137,4 @@ fn needed_of_sides(join: &HashJoinExec, needed: &Values) -> Vec<Values> {
         }
     }
     vec![left, right]
-}
-
-impl CollectionScanExec {
-    /// The scan with the presence of some columns in their places. The columns are given by their positions in the table.
-    pub(crate) fn with_null_tested(mut self, columns: Vec<usize>) -> Result<Self> {
-        self.long_columns.retain(|(at, _)| !columns.contains(at));
-        self.null_tested = columns;
-        let projection = self.projection.to_vec();
-        self.with_columns(projection)
-    }
-
-    /// The ids of the columns whose presence the scan returns.
-    pub(super) fn null_tested_ids(&self) -> Vec<ColumnId> {
-        self.null_tested.iter().filter_map(|at| self.table_columns[*at].stored_id()).collect()
-    }
 }
