@@ -7,7 +7,7 @@
 
 use crate::expressions::presence::{Values, is_vector};
 use crate::operators::apply::LateralApplyExec;
-use crate::plan_nodes::Plan;
+use crate::plan_nodes::{Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use datafusion::common::JoinSide;
 use datafusion::common::config::ConfigOptions;
@@ -111,7 +111,7 @@ fn needed_of_inputs(plan: &Plan, needed: &Values) -> Option<Vec<Values>> {
             Partitioning::RoundRobinBatch(_) => {}
             _ => return None,
         }
-    } else if plan.is::<CoalescePartitionsExec>() {
+    } else if plan.is::<CoalescePartitionsExec>() || role(plan) == Role::Passes {
         values = needed.clone();
     } else {
         return None;
