@@ -1,16 +1,18 @@
 //! Compiles the definition of an expression index or a partial index into the form from which storage builds it.
 
 use crate::expressions::columns::ScanColumn;
+use crate::scan::CollectionScanExec;
 use crate::scan::filter::indexed_values::IndexedValues;
 use crate::scan::filter::{ExprFilter, Predicate, renumber};
 use crate::scan::indexed_expressions::{IndexedExpr, IndexedRows};
 use crate::search::Pipeline;
 use crate::{CollectionTable, Engine, IndexedType};
 use arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::expressions::{Column, lit};
 use datafusion::physical_expr::utils::{collect_columns, conjunction};
 use quiver_base::{ColumnId, Error, Result, SqlType};
 use quiver_catalog::Table;
@@ -28,10 +30,7 @@ pub async fn compile_index(
     plan: &LogicalPlan,
     of: IndexedType,
 ) -> Result<Indexed> {
-    let physical = engine.plan(state, plan).await?;
-    let pipeline = Pipeline::below(&physical).map_err(from_datafusion)?;
-    let pipeline =
-        pipeline.ok_or_else(|| Error::unsupported("an index over this expression or condition"))?;
+    let pipeline = pipeline_of(engine, state, plan).await?;
     let Some((expr, _)) = pipeline.outputs.first() else {
         return Err(Error::internal("an index over nothing"));
     };
@@ -47,6 +46,27 @@ pub async fn compile_index(
         return Ok(Indexed::Column { column: id, rows });
     }
     Ok(Indexed::Computed(Arc::new(indexed_expr(expr.clone(), &pipeline, &columns, of)?)))
+}
+
+/// Plans the query of an index, and takes its outputs and filters apart.
+async fn pipeline_of(engine: &Engine, state: &SessionState, plan: &LogicalPlan) -> Result<Pipeline> {
+    let physical = engine.plan(state, plan).await?;
+    if let Some(pipeline) = Pipeline::below(&physical).map_err(from_datafusion)? {
+        return Ok(pipeline);
+    }
+    let unsupported = || Error::unsupported("an index over this expression or condition");
+    if physical.exists(|node| Ok(node.is::<CollectionScanExec>())).map_err(from_datafusion)? {
+        return Err(unsupported());
+    }
+    // The planner has removed the scan, because no row can meet the condition.
+    let without_filter = plan.clone().transform_up(|node| match node {
+        LogicalPlan::Filter(filter) => Ok(Transformed::yes(Arc::unwrap_or_clone(filter.input))),
+        other => Ok(Transformed::no(other)),
+    });
+    let physical = engine.plan(state, &without_filter.map_err(from_datafusion)?.data).await?;
+    let mut pipeline = Pipeline::below(&physical).map_err(from_datafusion)?.ok_or_else(unsupported)?;
+    pipeline.filters = vec![lit(false)];
+    Ok(pipeline)
 }
 
 /// Whether segments store the column in a flat vector file.
@@ -102,10 +122,7 @@ pub async fn compile_key(
     plan: &LogicalPlan,
     data_type: Option<DataType>,
 ) -> Result<Arc<dyn ComputedValues>> {
-    let physical = engine.plan(state, plan).await?;
-    let pipeline = Pipeline::below(&physical).map_err(from_datafusion)?;
-    let pipeline =
-        pipeline.ok_or_else(|| Error::unsupported("an index over this expression or condition"))?;
+    let pipeline = pipeline_of(engine, state, plan).await?;
     let exprs: Vec<_> = pipeline.outputs.iter().map(|(expr, _)| expr.clone()).collect();
     let mut used: Vec<usize> = exprs
         .iter()
