@@ -108,13 +108,13 @@ def test_samples_and_filtered_windows_fetch_the_vectors_of_their_own_rows(connec
         ("docs ORDER BY random() LIMIT 7", [7]),
         (f"{numbered} WHERE n = 2", [30]),
     ]:
-        query = f"SELECT id, v::real[] FROM {source}"
+        query = f"SELECT id, v FROM {source}"
         plan = plan_of(connection, query)
         assert "FetchColumns: [docs.v]" in plan, plan
         for _ in range(3):
             rows = connection.execute(query, prepare=True).fetchall()
             assert len(rows) in counts, query
-            assert all(vector == [id] * 100 for id, vector in rows), query
+            assert all(vector[1:-1].split(",") == [str(id)] * 100 for id, vector in rows), query
     seeded = "FROM docs TABLESAMPLE BERNOULLI (5) REPEATABLE (1) ORDER BY id"
     narrow, wide = (connection.execute(f"SELECT {columns} {seeded}").fetchall() for columns in ["id", "id, body"])
     assert narrow == [row[:1] for row in wide]
