@@ -17,7 +17,8 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     Expr, Filter, Join, JoinConstraint, LogicalPlan, Projection, Sort, SortExpr, lit,
 };
-use quiver_base::{Error, SqlState};
+use quiver_base::{Error, SqlState, SqlType};
+use quiver_functions::label;
 use std::sync::Arc;
 
 /// Rewrites a join so that no subquery reads its rows. Returns `None` if it needs no change.
@@ -265,7 +266,13 @@ fn beside(join: &Join, plan: LogicalPlan, values: Vec<Expr>) -> Result<LogicalPl
     let (left, right) = columns.split_at(join.left.schema().fields().len());
     let mut exprs: Vec<Expr> = left.iter().cloned().map(Expr::Column).collect();
     for (at, (value, column)) in values.into_iter().zip(right).enumerate() {
-        let metadata = join.schema.field(left.len() + at).metadata();
+        let field = join.schema.field(left.len() + at);
+        let metadata = field.metadata();
+        // CASE has no SQL type, and that of its alias is lost when the projection is merged into another.
+        let value = match (&value, SqlType::of_field(field)) {
+            (Expr::Case(_), Some(ty)) if !metadata.is_empty() => label(&ty).call(vec![value]),
+            _ => value,
+        };
         let metadata = (!metadata.is_empty()).then(|| FieldMetadata::from(metadata));
         exprs.push(value.alias_qualified_with_metadata(column.relation.clone(), &column.name, metadata));
     }
