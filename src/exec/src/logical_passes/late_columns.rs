@@ -171,7 +171,12 @@ fn shuffles(node: &LogicalPlan) -> bool {
 
 /// Whether a node filters the rows of a window, as `row_number() = 1` does.
 fn filters_window(node: &LogicalPlan) -> bool {
-    matches!(node, LogicalPlan::Filter(filter) if matches!(*filter.input, LogicalPlan::Window(_)))
+    let LogicalPlan::Filter(filter) = node else { return false };
+    match filter.input.as_ref() {
+        // A projection drops the keys of the window that the query does not select.
+        LogicalPlan::Projection(list) => matches!(*list.input, LogicalPlan::Window(_)),
+        input => matches!(input, LogicalPlan::Window(_)),
+    }
 }
 
 /// The long columns of a node that nothing below it reads, among those whose paths pass a test.

@@ -5,7 +5,7 @@
 //!
 //! The operators above keep their expressions, and only their schemas change.
 
-use crate::expressions::presence::{Values, is_vector};
+use crate::expressions::presence::{Values, is_vector, with_presence};
 use crate::operators::apply::LateralApplyExec;
 use crate::plan_nodes::{Plan, Role, role};
 use crate::scan::CollectionScanExec;
@@ -13,6 +13,7 @@ use datafusion::common::JoinSide;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -74,7 +75,14 @@ fn narrowed(plan: Plan, needed: &Values) -> Result<Plan> {
     match plan.downcast_ref::<ProjectionExec>() {
         // DataFusion would keep the old types of the outputs.
         Some(projection) if inputs[0].schema() != projection.input().schema() => {
-            Ok(Arc::new(ProjectionExec::try_new(projection.expr().to_vec(), inputs[0].clone())?))
+            let (outputs, old, input) = (projection.expr().to_vec(), plan.schema(), inputs[0].schema());
+            let is_replaced = |at: usize| {
+                let column = outputs[at].expr.downcast_ref::<Column>();
+                column.is_some_and(|it| input.field(it.index()).data_type() != old.field(at).data_type())
+            };
+            // Some SQL types are known only to the projection's schema.
+            let schema = with_presence(&old, is_replaced);
+            Ok(Arc::new(ProjectionExec::try_new_with_schema_metadata(outputs, inputs[0].clone(), &schema)?))
         }
         _ => replace_children_if_necessary(plan, inputs),
     }
