@@ -88,7 +88,7 @@ BEGIN
     PERFORM set_config('enable_indexscan', 'off', true);
     exact_ms := 0;
     searches := 0;
-    FOR i IN 1..cardinality(queries) LOOP
+    FOR i IN 1..pg_catalog.cardinality(queries) LOOP
         answer := '{}';
         bound := NULL;
         finished := NULL;
@@ -121,7 +121,7 @@ BEGIN
         recall := 0;
         min_recall := 1;
         mean_ms := 0;
-        FOR i IN 1..cardinality(queries) LOOP
+        FOR i IN 1..pg_catalog.cardinality(queries) LOOP
             bound := bounds[i];
             CONTINUE WHEN bound IS NULL;
             answer := answers[i]::text[];

@@ -18,7 +18,7 @@ BEGIN
         FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = pronamespace WHERE p.oid = objid;
         object_args := ARRAY(
             SELECT (pg_catalog.pg_identify_object_as_address('pg_catalog.pg_type'::regclass, argument, 0)).object_names[1]
-            FROM pg_catalog.pg_proc p, unnest(proargtypes::oid[]) WITH ORDINALITY AS a (argument, place) WHERE p.oid = objid ORDER BY place);
+            FROM pg_catalog.pg_proc p, pg_catalog.unnest(proargtypes::oid[]) WITH ORDINALITY AS a (argument, place) WHERE p.oid = objid ORDER BY place);
         type := coalesce(type, 'routine');
     ELSIF classid = 'pg_catalog.pg_type'::regclass THEN
         type := 'type';
@@ -33,7 +33,7 @@ BEGIN
         type := 'schema';
         object_names := (SELECT ARRAY[nspname::text] FROM pg_catalog.pg_namespace WHERE oid = objid);
     ELSE
-        RAISE feature_not_supported USING MESSAGE = format('the address of an object in %s is not supported', classid::regclass);
+        RAISE feature_not_supported USING MESSAGE = pg_catalog.format('the address of an object in %s is not supported', classid::regclass);
     END IF;
     IF object_names IS NULL THEN
         object_args := NULL;
