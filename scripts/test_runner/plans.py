@@ -110,10 +110,10 @@ def suite(name: str, action: Callable[[Runner], None], *after: str) -> Step:
 
 def tests() -> list[Step]:
     usual = ["-k", f"not ({SLOW_DUMPS})"]
-    # These cases expect the use of an index, which an optional rule chooses.
-    by_index = "page-fails-on-later-row or hybrid-index-lost or search-index-limits"
+    # These cases expect a plan that an optional rule chooses, such as the use of an index.
+    by_plan = "page-fails-on-later-row or hybrid-index-lost or search-index-limits or plans-of-null-tests"
     # These cases test rules without which their statements take quadratic time and come near the limit of a case.
-    left_out = f"{by_index} or subqueries-for-many-rows or values-of-many-rows"
+    left_out = f"{by_plan} or subqueries-for-many-rows or values-of-many-rows or expansions-of-long-values"
     unoptimized = pytest("-k", f"not ({left_out})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
     share = [] if os.environ.get("QUIVER_LONG") else ["-k", "apps- or search- or hybrid-"]
     parameterized = pytest(*share, "tests/cases", QUIVER_TEST_TOPOLOGY="parameterized")
