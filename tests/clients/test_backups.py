@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pathlib
+import shutil
 import subprocess
 import threading
 import time
@@ -160,6 +161,37 @@ def test_missing_and_damaged_objects_are_named(tmp_path: pathlib.Path) -> None:
     assert restore(place, tmp_path / "missing").returncode == 0
     again = restore(place, tmp_path / "missing")
     assert again.returncode != 0 and "is not empty" in again.stderr
+
+
+def test_a_later_backup_deletes_what_a_crash_has_left(tmp_path: pathlib.Path) -> None:
+    place = tmp_path / "place"
+
+    def back_up() -> pathlib.Path:
+        name = db.execute(f"BACKUP TO '{place}'").fetchone()[0]
+        return next(place.glob(f"*/backups/{name}"))
+
+    def segments() -> set[pathlib.Path]:
+        return set(place.glob("*/objects/shards/**/data-*.parquet"))
+
+    with connected(tmp_path / "data") as db:
+        fill(db, 100)
+        finished, needed = back_up(), segments()
+        db.execute("CREATE TABLE dropped AS SELECT 1 AS n")
+        db.execute("VACUUM dropped")
+        # A crash leaves everything but the manifest.
+        crashed = back_up()
+        (crashed / "backup").unlink()
+        crashed = crashed.rename(crashed.with_name("20200101T000000000Z"))
+        db.execute("DROP TABLE dropped")
+        running = back_up()
+        (running / "backup").unlink()
+        back_up()
+        assert crashed.exists() and segments() > needed, "a running backup may still rely on the objects"
+        shutil.copytree(finished, finished.with_name("20200102T000000000Z"))
+        back_up()
+        assert not crashed.exists() and running.exists() and segments() == needed
+    done = restore(place, tmp_path / "restored", "--backup", finished.name)
+    assert done.returncode == 0, done.stderr
 
 
 def test_a_backup_is_of_one_moment_while_others_write(tmp_path: pathlib.Path) -> None:

@@ -14,6 +14,7 @@
 //! | `place` | the layout of a backup destination, and how backups are found in it |
 //! | `destination` | checks a destination before anything is written to it |
 //! | `take` | makes a backup |
+//! | `abandoned` | deletes the files that a crash during a backup has left |
 //! | `record` | counts backups and finds the newest one, for metrics |
 //! | `archive` | archives the log that follows a backup |
 //! | `piece` | the names and the format of the archived log |
@@ -24,6 +25,7 @@
 //!
 //! `membership::restore` creates a data directory from that state.
 
+mod abandoned;
 mod archive;
 mod copier;
 mod destination;

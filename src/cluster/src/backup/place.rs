@@ -19,7 +19,7 @@ use quiver_base::{DiskSpace, Error, GroupId, LogIndex, NodeId, ReplicaId, Result
 use quiver_storage::objects::{ObjectsOptions, redact_url};
 use quiver_storage::{ObjectRef, Objects};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +33,9 @@ const OBSOLETE: &str = "obsolete";
 const OBSOLETE_MAGIC: &[u8; 4] = b"QVX1";
 /// How long the archiver retries one request. It then reports the failure, and retries in its own loop.
 const ARCHIVE_PATIENCE: Duration = Duration::from_secs(5);
+
+/// The backup id and the file name of each file.
+type BackupFiles = Vec<(String, String)>;
 
 /// The manifest of a backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -194,8 +197,22 @@ impl BackupStore {
         Ok(files.filter(|(_, name)| name == HEAD).map(|(id, _)| id).collect())
     }
 
-    /// The backup id and the file name of every file of every backup, including unfinished ones.
-    fn backup_files(&self) -> Result<Vec<(String, String)>> {
+    /// The ids of the finished backups, the oldest first, and the files of all others, from one listing.
+    pub(super) fn finished_and_unfinished(&self) -> Result<(Vec<String>, BackupFiles)> {
+        let mut files = self.backup_files()?;
+        let heads = files.iter().filter(|(_, name)| name == HEAD);
+        let finished: BTreeSet<String> = heads.map(|(id, _)| id.clone()).collect();
+        files.retain(|(id, _)| !finished.contains(id));
+        Ok((finished.into_iter().collect(), files))
+    }
+
+    /// Reads a file of a backup that has no manifest to check it against.
+    pub(super) fn backup_file(&self, id: &str, name: &str) -> Result<Bytes> {
+        self.root.get(&format!("{}/backups/{id}/{name}", self.cluster))
+    }
+
+    /// Every file of every backup, including unfinished ones.
+    fn backup_files(&self) -> Result<BackupFiles> {
         let prefix = format!("{}/backups", self.cluster);
         let split = |path: &str| {
             let (id, name) = path.strip_prefix(&prefix)?.strip_prefix('/')?.split_once('/')?;

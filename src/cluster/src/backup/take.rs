@@ -1,6 +1,7 @@
 //! Takes a backup of the running cluster on the leader.
 
 use super::Backups;
+use super::abandoned::{check_deadline, delete_abandoned};
 use super::destination::{check_destination, url_of};
 use super::entry_checksum::EntryChecksum;
 use super::place::{Backup, BackupStore, time_of_id};
@@ -11,7 +12,7 @@ use crate::proposer::Stamp;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quiver_base::{Error, GroupId, LogIndex, NodeId, Result, SqlState, TxnId, yield_to_others};
-use quiver_raft::FrozenGroup;
+use quiver_raft::{FrozenGroup, boot_time};
 use quiver_storage::objects::{has_credentials, until_cancelled};
 use quiver_storage::{ObjectRef, Objects};
 use std::collections::{HashMap, HashSet};
@@ -145,6 +146,7 @@ impl Backups {
         let log_start = self.archiver.log_start();
         // The hold is taken first, so that no object that the frozen groups refer to can be deleted.
         let hold = self.replica.objects().hold();
+        let begun = boot_time();
         let (at, frozen) = self.replica.proposer.raft()?.freeze().await?;
         // Confirms that this node was the only leader until the freeze, so the backup has every commit acknowledged before it.
         for group in self.replica.data.values() {
@@ -187,6 +189,7 @@ impl Backups {
                 let obsolete = there.into_keys().filter(|path| !live.contains(path)).collect();
                 place.put_obsolete_objects(&id, obsolete).inspect_err(clean_up)?;
             }
+            check_deadline(boot_time().saturating_sub(begun)).inspect_err(clean_up)?;
             let backup = Backup {
                 id,
                 release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -200,6 +203,13 @@ impl Backups {
                 last_entries,
             };
             place.finish(&backup)?;
+            if let Err(error) = delete_abandoned(&place, at) {
+                tracing::warn!(
+                    %error,
+                    "backup: could not delete the files of an earlier, unfinished backup; retrying after \
+                     the next backup"
+                );
+            }
             let all = backup.objects.iter().chain(backup.groups.iter().map(|(_, _, file)| file));
             Ok(TakenBackup {
                 id: backup.id.clone(),

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use protobuf::Message as _;
-use quiver_base::{GroupId, LogIndex, Result, Term};
-use raft::prelude::EntryType;
+use quiver_base::{Error, GroupId, LogIndex, Result, Term};
+use raft::prelude::{EntryType, Snapshot};
 
 use super::RaftNode;
 use crate::checkpoint::{Checkpoint, encode};
@@ -34,6 +34,12 @@ impl FrozenGroup {
 pub struct EncodedGroup(Checkpoint);
 
 impl EncodedGroup {
+    /// Reads what [`EncodedGroup::into_bytes`] returned.
+    pub fn from_bytes(bytes: &Bytes) -> Result<EncodedGroup> {
+        let snapshot = Snapshot::parse_from_carllerche_bytes(bytes).map_err(Error::corrupt)?;
+        Checkpoint::from_snapshot(&snapshot).map(EncodedGroup)
+    }
+
     /// The state machine's encoded state.
     pub fn state(&self) -> &Bytes {
         &self.0.state
@@ -94,7 +100,7 @@ impl RaftNode {
             let is_proposal = entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
             let bytes = entry
                 .write_to_bytes()
-                .map_err(|cause| quiver_base::Error::internal(format!("encoding a log entry: {cause}")))?;
+                .map_err(|cause| Error::internal(format!("encoding a log entry: {cause}")))?;
             Ok(LogRecord {
                 index: LogIndex(entry.index),
                 term: Term(entry.term),
