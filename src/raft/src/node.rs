@@ -356,7 +356,8 @@ impl RaftNode {
         statuses.get(&group).is_some_and(|status| status.lease.holds(self.0.config.clock.now()))
     }
 
-    /// Stores a checkpoint of the group's current or a later state, and truncates the log before it.
+    /// Stores a checkpoint of the group's current or a later state, and truncates the log before it. Fails with 55000 if the
+    /// replica is waiting for its first snapshot.
     pub async fn checkpoint(&self, group: GroupId) -> Result<LogIndex> {
         self.ask(|done| Command::Checkpoint(group, done)).await
     }

@@ -3,7 +3,7 @@
 use std::mem;
 
 use bytes::Bytes;
-use quiver_base::{Error, GroupId, LogIndex, Result};
+use quiver_base::{Error, GroupId, LogIndex, Result, SqlState};
 use raft::Storage;
 use raft::prelude::Snapshot;
 use raft_engine::LogBatch;
@@ -110,12 +110,15 @@ impl Group {
             return None;
         }
         if !self.machine.is_intact() {
-            for done in mem::take(&mut state.waiting_for_next) {
-                let _gone = done.send(Err(Error::internal(format!("group {} has stopped", self.id))));
-            }
+            state.fail(&Error::internal(format!("group {} has stopped", self.id)));
             return None;
         }
-        let job = self.freeze()?;
+        let Some(job) = self.freeze() else {
+            // The first snapshot may never arrive, so the callers do not wait for it.
+            let message = format!("group {} has no state to checkpoint yet", self.id);
+            self.checkpointing.fail(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            return None;
+        };
         let state = &mut self.checkpointing;
         state.running = Some(mem::take(&mut state.applied_bytes));
         state.wanted_by_log = false;

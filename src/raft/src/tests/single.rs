@@ -206,6 +206,16 @@ async fn large_entries_do_not_keep_the_log_full_nor_checkpoints_busy() {
 }
 
 #[tokio::test]
+async fn a_checkpoint_does_not_wait_for_the_first_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, _journal) = on_disk(dir.path());
+    let empty = GroupId(GROUP.0 + 1);
+    node.join_group(empty, peer(2).replica, Box::new(Journal::default())).unwrap();
+    let answer = tokio::time::timeout(PATIENCE, node.checkpoint(empty)).await;
+    assert_eq!(answer.unwrap().unwrap_err().state(), SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
+}
+
+#[tokio::test]
 async fn a_destroyed_group_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (node, _journal) = on_disk(dir.path());
