@@ -267,6 +267,25 @@ impl RecoveryStore {
         Err(keeps_writing())
     }
 
+    /// Lets the leader of a cluster fence a late write of one of its predecessors. Returns the number of the fence, or `None` if
+    /// another server has taken over.
+    pub(super) fn fence_again(&self, listing: &Listing, own: &Header) -> Result<Option<u64>> {
+        let header =
+            |object: Option<LogObject>| object.map(|it| self.read_log(it).map(|it| it.header)).transpose();
+        let is_foreign = |it: Header| it.cluster != own.cluster || it.is_alone && it.token != own.token;
+        match header(listing.log.last().copied())? {
+            Some(last) if is_foreign(last) => Ok(None),
+            Some(last) if last.term > own.term => {
+                Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "a later leader writes the log"))
+            }
+            _ => {
+                let (number, later) = self.fence(listing, own)?;
+                // A recovery may have taken over since the listing. Its log must not continue with the entries of this cluster.
+                Ok((!header(later.last_piece())?.is_some_and(is_foreign)).then_some(number))
+            }
+        }
+    }
+
     /// Creates a fence at a free number after those of a listing, and at all free numbers before it. Returns that number.
     fn place_fence(&self, listing: &Listing, header: &Header) -> Result<u64> {
         let bytes = encode_fence(header);
@@ -422,6 +441,23 @@ mod tests {
         assert_eq!(newest_after(2, 8, 1), 2);
         assert_eq!(newest_after(5, 7, 1), 2);
         assert_eq!(newest_after(6, 3, 2), 6, "a recovered cluster may have a lower term");
+    }
+
+    #[test]
+    fn a_leader_that_fences_again_notices_a_recovery_since_its_listing() {
+        let dir = tempfile::tempdir().unwrap();
+        let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
+        let store = RecoveryStore::open(&objects, dir.path(), None).unwrap();
+        let deposed = Header { is_alone: false, ..header(1) };
+        let leader = Header { term: Term(2), token: 2, ..deposed };
+        assert!(store.create(1, &encode_piece(&leader, &Ends::new(), &Records::new())).unwrap());
+        let (_, listing) = store.fence(&store.list().unwrap(), &deposed).unwrap();
+        assert_eq!(store.fence_again(&listing, &leader).unwrap(), Some(3));
+
+        let (_, listing) = store.fence(&store.list().unwrap(), &deposed).unwrap();
+        let (recovery, _) = store.fence(&listing, &header(3)).unwrap();
+        assert!(store.create(recovery + 1, &piece(3)).unwrap());
+        assert_eq!(store.fence_again(&listing, &leader).unwrap(), None);
     }
 
     #[test]

@@ -218,16 +218,9 @@ impl Writer {
         if is_alone(&self.raft) {
             return Err(self.bucket.fenced());
         }
-        let listing = store.list()?;
-        let last = listing.log.last().map(|last| store.read_log(*last)).transpose()?.map(|it| it.header);
-        match last {
-            Some(last) if last.cluster != self.header.cluster => Err(self.bucket.fenced()),
-            Some(last) if last.is_alone && last.token != self.header.token => Err(self.bucket.fenced()),
-            Some(last) if last.term > self.header.term => {
-                Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "a later leader writes the log"))
-            }
-            _ => store.fence(&listing, &self.header).map(|(number, _)| self.log.end.lock().0 = number),
-        }
+        let number = store.fence_again(&store.list()?, &self.header)?.ok_or_else(|| self.bucket.fenced())?;
+        self.log.end.lock().0 = number;
+        Ok(())
     }
 
     fn release(&self) -> Result<()> {
