@@ -380,11 +380,13 @@ impl Objects {
 
     /// Reads a whole object and verifies it. Damage causes error XX001, which names the object.
     pub fn read(&self, object: &ObjectRef) -> Result<Bytes> {
-        self.fetch_missing(object)?;
-        let bytes = self.get(&object.path)?;
-        check_len(object, &bytes)?;
-        check_crc(object, crc32c::crc32c(&bytes))?;
-        Ok(bytes)
+        self.repairing(object, || {
+            self.fetch_missing(object)?;
+            let bytes = self.get(&object.path)?;
+            check_len(object, &bytes)?;
+            check_crc(object, crc32c::crc32c(&bytes))?;
+            Ok(bytes)
+        })
     }
 
     /// Maps an object into memory: in place if it is local, otherwise from the cache after one download that all callers share.

@@ -77,6 +77,19 @@ impl TextFile {
         Ok(TextFile { index: Bm25Index::open(Mapped::from_file(file.path())?)?, map: None, _memory: None })
     }
 
+    /// False if the next reader has to open the file again.
+    pub(crate) fn is_current(&self) -> bool {
+        self.map.as_ref().map_or_else(|| self.is_whole(), |map| map.is_current())
+    }
+
+    /// Passes on the result of a read if the file is [intact](Self::intact); see [`ObjectMap::check_read`].
+    pub(crate) fn check_read<T>(&self, read: Result<T>) -> Result<T> {
+        match &self.map {
+            Some(map) => map.check_read(read),
+            None => self.intact().and(read),
+        }
+    }
+
     /// Fails if the file has become unreadable. Call it after reading, before anybody gets the result.
     pub(crate) fn intact(&self) -> Result<()> {
         match &self.map {

@@ -77,9 +77,14 @@ impl BlockMap {
         self.map.intact()
     }
 
-    /// Whether every read of the mapping so far has succeeded.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.map.is_whole()
+    /// See [`ObjectMap::suspect`].
+    pub(crate) fn suspect(&self) {
+        self.map.suspect();
+    }
+
+    /// False if the next reader has to open the file again.
+    pub(crate) fn is_current(&self) -> bool {
+        self.map.is_current()
     }
 
     /// Reads a range of the object. Damage in any block that the range touches causes error XX001, which names the object.

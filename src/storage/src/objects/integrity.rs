@@ -1,6 +1,7 @@
 //! Compares this node's copy of an object with its checksum again, and replaces a damaged copy.
 //!
-//! A query trusts a file that was verified when it was first mapped, but a disk can damage the file later.
+//! A query trusts a file that was verified when it was first mapped, but a disk can damage the file later. A read that
+//! fails makes its file *suspect*. The next reader then opens the file again, which checks it and replaces it if necessary.
 
 use super::{ObjectMap, ObjectRef, Objects, Store, check_mapped};
 use quiver_base::{Error, Result, SqlState};
@@ -57,8 +58,35 @@ impl Objects {
         }
     }
 
+    /// Checks a file that is suspect, provided that a bucket or another node may have an intact copy. Any other file counts as
+    /// intact.
+    pub(crate) fn check_suspect(&self, object: &ObjectRef) -> Result<CopyState> {
+        if !self.maps.take_suspicion(&object.path) || (self.is_local() && !self.has_copies()) {
+            return Ok(CopyState::Intact);
+        }
+        self.maps.pause_checks(&object.path);
+        let state = self.check_copy(object);
+        // The check of a large file may take longer than the pause.
+        self.maps.pause_checks(&object.path);
+        state
+    }
+
+    /// Maps an object and decodes it. A file that was damaged after its verification is replaced, and decoded once more.
+    pub(crate) fn map_as<T>(
+        &self,
+        object: &ObjectRef,
+        decode: impl Fn(Arc<ObjectMap>) -> Result<T>,
+    ) -> Result<T> {
+        let open = || self.map(object).and_then(|map| map.check_read(decode(map.clone())));
+        match open() {
+            Err(_) if matches!(self.check_suspect(object)?, CopyState::Replaced) => open(),
+            opened => opened,
+        }
+    }
+
     /// Opens an object. If this node's file is damaged and other nodes have copies, replaces the file and opens it once more.
     pub(super) fn repairing<T>(&self, object: &ObjectRef, open: impl Fn() -> Result<T>) -> Result<T> {
+        self.check_suspect(object)?;
         match open() {
             Err(error) if self.repairs(object, &error)? => open(),
             opened => opened,

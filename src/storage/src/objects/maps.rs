@@ -3,17 +3,24 @@
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, SqlState};
 use quiver_index::Mapped;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// The minimum pause between two checks of a suspect file, because each reads the whole file and may try to fetch it.
+const CHECK_PAUSE: Duration = Duration::from_secs(10);
 
 /// A mapped object. The cache keeps the file for as long as this value lives.
 pub struct ObjectMap {
     path: String,
     mapped: Mapped,
+    /// Shared with the object's entry in the table, which outlives the mapping.
+    is_suspect: Arc<AtomicBool>,
 }
 
 impl ObjectMap {
@@ -27,12 +34,32 @@ impl ObjectMap {
         self.mapped.is_whole()
     }
 
+    /// Records that a read has failed, so that the next reader that opens the file has it checked and replaced.
+    pub(crate) fn suspect(&self) {
+        self.is_suspect.store(true, Ordering::Relaxed);
+    }
+
+    /// False if the next reader has to open the file again.
+    pub(crate) fn is_current(&self) -> bool {
+        self.is_whole() && !self.is_suspect.load(Ordering::Relaxed)
+    }
+
+    /// Passes on the result of a read if the mapping is [intact](Self::intact). Error XX001 makes the file suspect.
+    pub(crate) fn check_read<T>(&self, read: Result<T>) -> Result<T> {
+        self.intact()?;
+        if read.as_ref().is_err_and(|error| error.state() == SqlState::DATA_CORRUPTED) {
+            self.suspect();
+        }
+        read
+    }
+
     /// Fails with XX001 if another program has truncated the file or the disk could not read it. Anything computed from the
     /// mapping so far is then wrong. Call this after reading, before any result of the read is handed on.
     pub(crate) fn intact(&self) -> Result<()> {
         if self.is_whole() {
             return Ok(());
         }
+        self.suspect();
         let what = "its file was truncated while in use, or cannot be read correctly";
         Err(Error::corrupt(format!("object \"{}\": {what}", self.path)))
     }
@@ -70,6 +97,8 @@ struct Entry {
     map: Weak<ObjectMap>,
     /// Whether this process has verified the object against its checksum.
     verified: bool,
+    /// Whether a read has failed since the file was last opened.
+    is_suspect: Arc<AtomicBool>,
     /// The size of the object's copy, if the cache directory has one.
     cached_bytes: Option<u64>,
     used: u64,
@@ -80,6 +109,8 @@ struct State {
     entries: HashMap<String, Entry>,
     cached_bytes: u64,
     clock: u64,
+    /// When suspect files were last checked. This is not part of the entries, because the entry of a damaged file is removed.
+    checked_at: HashMap<String, Instant>,
 }
 
 #[derive(Debug)]
@@ -130,12 +161,26 @@ impl MapTable {
     }
 
     pub(super) fn add_live(&self, path: &str, mapped: Mapped) -> Arc<ObjectMap> {
-        let map = Arc::new(ObjectMap { path: path.to_owned(), mapped });
         let mut state = self.state.lock();
         let clock = state.tick();
         let entry = state.entries.entry(path.to_owned()).or_default();
+        let map = Arc::new(ObjectMap { path: path.to_owned(), mapped, is_suspect: entry.is_suspect.clone() });
         (entry.map, entry.used) = (Arc::downgrade(&map), clock);
         map
+    }
+
+    /// Whether a file is suspect and has not been checked recently. The suspicion ends either way, until another read fails.
+    pub(super) fn take_suspicion(&self, path: &str) -> bool {
+        let state = self.state.lock();
+        state.entries.get(path).is_some_and(|entry| entry.is_suspect.swap(false, Ordering::Relaxed))
+            && state.checked_at.get(path).is_none_or(|at| at.elapsed() >= CHECK_PAUSE)
+    }
+
+    /// Starts the pause before the next check of a suspect file.
+    pub(super) fn pause_checks(&self, path: &str) {
+        let mut state = self.state.lock();
+        state.checked_at.retain(|_, at| at.elapsed() < CHECK_PAUSE);
+        state.checked_at.insert(path.to_owned(), Instant::now());
     }
 
     pub(super) fn is_verified(&self, path: &str) -> bool {

@@ -87,7 +87,7 @@ impl Snapshot {
             };
             let file = part.text_index(layout, index, terms)?;
             let own = file.statistics(terms, visible);
-            sum.add(&file.intact().and(own)?);
+            sum.add(&file.check_read(own)?);
         }
         Ok(sum)
     }
@@ -131,7 +131,7 @@ impl Snapshot {
                 }
                 _ => search(query.k, floor),
             };
-            let found = file.intact().and(found)?;
+            let found = file.check_read(found)?;
             match &self.parts()[part] {
                 Part::Memory(_) => stats.memtable_rows += u64::from(allowed.len()),
                 Part::Segment(_) => stats.segments += 1,
@@ -189,7 +189,7 @@ impl Part {
         for ScoreCondition { index, scorer, test } in any_of {
             let file = self.text_index(layout, *index, scorer.terms())?;
             let found = file.search(scorer, self.rows() as usize, 0.0, None);
-            let found = file.intact().and(found)?.best;
+            let found = file.check_read(found)?.best;
             let passes = test(found.iter().map(|it| -it.score).collect())?;
             rows.extend(
                 found.iter().zip(&passes).filter(|(_, passes)| *passes == Some(true)).map(|(it, _)| it.row),

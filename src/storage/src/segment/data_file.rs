@@ -183,10 +183,19 @@ impl DataFile {
     ) -> Result<Vec<ArrayRef>> {
         let selection = RowSelection::from_consecutive_ranges(ranges, self.group(group).len());
         let source = self.source.for_reader();
+        let suspect = || {
+            if let Source::Mapped(map) = &source {
+                map.suspect();
+            }
+        };
+        let after_panic = || {
+            suspect();
+            self.damage()
+        };
         // The Parquet reader turns the errors of its source into text.
         let failed = |e| source.failure().unwrap_or_else(|| object_error(&self.path, e));
         let decode = || self.try_decode(&source, column, group, selection, array_rows);
-        let decoded = surviving(decode, || self.damage())?.map_err(failed)?;
+        let decoded = surviving(decode, after_panic)?.map_err(failed).inspect_err(|_| suspect())?;
         if let Source::Mapped(map) = &source {
             map.intact()?;
         }
@@ -198,10 +207,10 @@ impl DataFile {
         self.source.failure()
     }
 
-    /// False if the file has to be opened again, because its mapping is damaged or because there is now a copy to map.
+    /// False if the file has to be opened again, because a read has failed or because there is now a copy to map.
     pub(super) fn is_current(&self) -> bool {
         match &self.source {
-            Source::Mapped(map) => map.is_whole(),
+            Source::Mapped(map) => map.is_current(),
             Source::Cold(cold, _) => !cold.is_promoted(),
         }
     }

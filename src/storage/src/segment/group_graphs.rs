@@ -128,9 +128,10 @@ impl Segment {
             return Ok(None);
         };
         let open = || {
-            let map = self.parts.env.objects.map(object)?;
-            let graphs = GroupGraphs::open(&map.mapped()).map_err(|e| named(object, e))?;
-            Ok(Arc::new(Opened::new(graphs, map)))
+            self.parts.env.objects.map_as(object, |map| {
+                let graphs = GroupGraphs::open(&map.mapped()).map_err(|e| named(object, e))?;
+                Ok(Arc::new(Opened::new(graphs, map)))
+            })
         };
         self.parts.group_graphs.get_while(object.path.clone(), |opened| opened.is_whole(), open).map(Some)
     }

@@ -71,7 +71,7 @@ impl Segment {
 
     pub(super) fn open_key_index(&self, object: &ObjectRef) -> Result<KeyIndex> {
         let env = &self.parts.env;
-        KeyIndex::open(&env.objects.map(object)?, self.meta.rows, &env.memory)
+        env.objects.map_as(object, |map| KeyIndex::open(&map, self.meta.rows, &env.memory))
     }
 
     fn key_index(&self, layout: &TableLayout, key: &KeyDef) -> Result<Arc<KeyIndex>> {

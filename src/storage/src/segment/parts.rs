@@ -13,7 +13,7 @@ use super::{DeletesRef, LookupFile, Segment, deletes, is_text_file, stored, uniq
 use crate::chunk::code_cache::ColumnCodes;
 use crate::indexes::lookup::{LookupBuilder, LookupIndex};
 use crate::indexes::ordered::{ORDERED, OrderBuilder, OrderIndex};
-use crate::objects::{ObjectRef, ObjectWriter};
+use crate::objects::{CopyState, ObjectRef, ObjectWriter};
 use crate::vectors::sparse_vector;
 use crate::{
     Building, ColumnDef, ComputedVectors, Indexed, JobControl, LookupCode, LookupDef, OrderDef, TableLayout,
@@ -46,10 +46,18 @@ impl Segment {
                 if let Some(cold) = self.open_cold_rows()? {
                     return Ok(Arc::new(DataFile::open(Source::Cold(cold, Arc::default()), &self.meta)?));
                 }
-                let map = self.parts.env.objects.map_blocks(&self.meta.data, &self.meta.data_blocks)?;
-                Ok(Arc::new(DataFile::open(Source::Mapped(Arc::new(map)), &self.meta)?))
+                self.check_suspect_data()?;
+                match self.map_data() {
+                    Err(_) if matches!(self.check_suspect_data()?, CopyState::Replaced) => self.map_data(),
+                    opened => opened,
+                }
             },
         )
+    }
+
+    fn map_data(&self) -> Result<Arc<DataFile>> {
+        let map = Arc::new(self.parts.env.objects.map_blocks(&self.meta.data, &self.meta.data_blocks)?);
+        DataFile::open(Source::Mapped(map.clone()), &self.meta).map(Arc::new).inspect_err(|_| map.suspect())
     }
 
     /// The average size of a stored column's values, or `None` if finding it would take a request to a remote store. A file that
@@ -73,10 +81,11 @@ impl Segment {
         let Some(object) = self.meta.vector_file(column) else { return Ok(None) };
         let open = || {
             let Some(places) = self.places(column)? else { return self.open_vectors(object) };
-            let map = self.parts.env.objects.map(object)?;
-            let part =
-                VectorColumn::within(map.mapped(), places.rows.clone()).map_err(|e| named(object, e))?;
-            Ok(Arc::new(Opened::new(part, map)))
+            self.parts.env.objects.map_as(object, |map| {
+                let part =
+                    VectorColumn::within(map.mapped(), places.rows.clone()).map_err(|e| named(object, e))?;
+                Ok(Arc::new(Opened::new(part, map)))
+            })
         };
         self.parts.vectors.get_while(column, |opened| opened.is_whole(), open).map(Some)
     }
@@ -85,10 +94,10 @@ impl Segment {
     pub(super) fn places(&self, column: ColumnId) -> Result<Option<Arc<Places>>> {
         let Some(object) = self.meta.places_file(column) else { return Ok(None) };
         let open = || {
-            let map = self.parts.env.objects.map(object)?;
-            let places = Places::decode(&map, &self.meta.data, self.meta.rows, &self.parts.env.memory);
-            map.intact()?;
-            places.map(Arc::new).map_err(|e| named(object, e))
+            self.parts.env.objects.map_as(object, |map| {
+                let places = Places::decode(&map, &self.meta.data, self.meta.rows, &self.parts.env.memory);
+                places.map(Arc::new).map_err(|e| named(object, e))
+            })
         };
         self.parts.places.get(column, open).map(Some)
     }
@@ -105,10 +114,11 @@ impl Segment {
     }
 
     fn open_vectors(&self, object: &ObjectRef) -> Result<Arc<Opened<VectorColumn>>> {
-        let map = self.parts.env.objects.map(object)?;
-        let part = VectorColumn::open(map.mapped()).map_err(|e| named(object, e))?;
-        self.check_rows(object, part.rows())?;
-        Ok(Arc::new(Opened::new(part, map)))
+        self.parts.env.objects.map_as(object, |map| {
+            let part = VectorColumn::open(map.mapped()).map_err(|e| named(object, e))?;
+            self.check_rows(object, part.rows())?;
+            Ok(Arc::new(Opened::new(part, map)))
+        })
     }
 
     /// The memory budget that the segment's caches count against.
@@ -129,12 +139,13 @@ impl Segment {
             object.path.clone(),
             |opened| opened.is_whole(),
             || {
-                let map = self.parts.env.objects.map(object)?;
-                let part = index_of_all_rows(map.mapped())
-                    .and_then(VectorIndex::open)
-                    .map_err(|e| named(object, e))?;
-                self.check_rows(object, part.rows())?;
-                Ok(Arc::new(Opened::new(part, map)))
+                self.parts.env.objects.map_as(object, |map| {
+                    let part = index_of_all_rows(map.mapped())
+                        .and_then(VectorIndex::open)
+                        .map_err(|e| named(object, e))?;
+                    self.check_rows(object, part.rows())?;
+                    Ok(Arc::new(Opened::new(part, map)))
+                })
             },
         )?;
         Ok(Some(opened))
@@ -178,10 +189,8 @@ impl Segment {
 
     fn open_lookup(&self, object: &ObjectRef, code: LookupCode) -> Result<LookupIndex> {
         let env = &self.parts.env;
-        let index = env
-            .objects
-            .map(object)
-            .and_then(|map| LookupIndex::open(&map, code, self.meta.rows, &env.memory));
+        let index =
+            env.objects.map_as(object, |map| LookupIndex::open(&map, code, self.meta.rows, &env.memory));
         index.map_err(|e| named(object, e))
     }
 
@@ -224,8 +233,9 @@ impl Segment {
                     let builder = OrderBuilder::new(&self.parts.env.memory);
                     return Ok(Arc::new(self.order_codes(layout, def, builder)?.build()?));
                 };
-                let index = OrderIndex::open(&self.parts.env.objects.map(object)?, self.meta.rows);
-                Ok(Arc::new(index.map_err(|e| named(object, e))?))
+                self.parts.env.objects.map_as(object, |map| {
+                    OrderIndex::open(&map, self.meta.rows).map(Arc::new).map_err(|e| named(object, e))
+                })
             },
         )
     }

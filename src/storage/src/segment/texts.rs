@@ -53,7 +53,7 @@ impl Segment {
                 self.with_text_build(layout, def, None, |build| build.temporary(Vec::new()))
             }
         };
-        self.parts.texts.get_while(index, |file| file.is_whole(), open)
+        self.parts.texts.get_while(index, TextFile::is_current, open)
     }
 
     /// Brings the bytes that [`Segment::text_index_for`] reads into the cache.
@@ -85,7 +85,11 @@ impl Segment {
     }
 
     pub(super) fn open_text_file(&self, object: &ObjectRef) -> Result<TextFile> {
-        let file = TextFile::of_object(self.parts.env.objects.map(object)?).map_err(|e| named(object, e))?;
+        let file = self
+            .parts
+            .env
+            .objects
+            .map_as(object, |map| TextFile::of_object(map).map_err(|e| named(object, e)))?;
         self.check_rows(object, file.rows())?;
         Ok(file)
     }

@@ -1,7 +1,7 @@
 //! Tests that a damaged object is named in the error and never served.
 
 use super::*;
-use crate::objects::ObjectRef;
+use crate::objects::{Copies, ObjectRef};
 use crate::{Indexed, IndexedRows, JobControl, VectorIndexDef};
 use arrow::array::{BinaryArray, FixedSizeListArray, Int32Array};
 use arrow::datatypes::Float32Type;
@@ -10,6 +10,10 @@ use quiver_index::{HnswParams, IvfParams, Metric, VectorIndexKind};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use roaring::RoaringBitmap;
+use std::io::Write;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 fn table(rows: i32) -> (TableLayout, RecordBatch) {
     let mut layout = layout(vec![column(1, "a", &SqlType::Int4), column(2, "v", &SqlType::Vector(Some(2)))]);
@@ -216,6 +220,84 @@ fn damage_elsewhere_does_not_hinder() {
     // If the manifest has no block checksums, the whole object is verified up front.
     let bare = SegmentMeta { data_blocks: Vec::new(), ..meta };
     assert!(open(&restarted(&fixture), &bare).take(&layout, &[ColumnId(1)], &[0]).is_err());
+}
+
+/// Another node that answers every request with the same bytes.
+#[derive(Debug)]
+struct Peer {
+    bytes: Vec<u8>,
+    fetches: AtomicU32,
+}
+
+impl Copies for Peer {
+    fn spread(&self, _: &ObjectRef, _: &Path) -> Result<()> {
+        Ok(())
+    }
+
+    fn lacking(&self, _: &[ObjectRef]) -> Vec<ObjectRef> {
+        Vec::new()
+    }
+
+    fn fetch(&self, _: &ObjectRef, into: &mut (dyn Write + Send)) -> Result<()> {
+        self.fetches.fetch_add(1, Ordering::Relaxed);
+        into.write_all(&self.bytes).unwrap();
+        Ok(())
+    }
+}
+
+fn restarted_with_peer(fixture: &Fixture, bytes: Vec<u8>) -> (Arc<StorageEnv>, Arc<Peer>) {
+    let (env, peer) = (restarted(fixture), Arc::new(Peer { bytes, fetches: AtomicU32::new(0) }));
+    env.objects.set_copies(peer.clone());
+    (env, peer)
+}
+
+/// Changes a byte in place, so that existing mappings see it.
+fn flip_byte(file: &Path, at: usize) {
+    let byte = std::fs::read(file).unwrap()[at];
+    std::fs::File::options().write(true).open(file).unwrap().write_all_at(&[!byte], at as u64).unwrap();
+}
+
+#[test]
+fn a_failed_read_of_an_open_file_causes_one_repair() {
+    let fixture = fixture();
+    let layout = layout(vec![column(1, "a", &SqlType::Bytea)]);
+    let mut noise = StdRng::seed_from_u64(1);
+    let mut row = || -> Vec<u8> { (0..2500).map(|_| noise.random()).collect() };
+    let batch = batch(&layout, vec![Arc::new(BinaryArray::from_iter_values((0..1000).map(|_| row())))]);
+    let meta = write(&fixture.env, &layout, &batch, 1000);
+    let file = fixture.dir.path().join(&meta.data.path);
+    let good = std::fs::read(&file).unwrap();
+    for is_peer_intact in [true, false] {
+        let bytes = if is_peer_intact { good.clone() } else { Vec::new() };
+        let (env, peer) = restarted_with_peer(&fixture, bytes);
+        let segment = open(&env, &meta);
+        segment.row_groups().unwrap();
+        flip_byte(&file, 3 << 19);
+        let read = || segment.read(&layout, &[ColumnId(1)], 0..1000);
+        assert_eq!(read().unwrap_err().state(), SqlState::DATA_CORRUPTED);
+        for _ in 0..3 {
+            assert_eq!(read().is_ok_and(|rows| rows == batch), is_peer_intact);
+        }
+        segment.take(&layout, &[ColumnId(1)], &[0]).unwrap();
+        assert_eq!(peer.fetches.load(Ordering::Relaxed), 1);
+    }
+}
+
+/// A process compares a file with the manifest's checksum only once, even if it closes the file and opens it again.
+#[test]
+fn a_file_that_is_damaged_after_its_verification_is_repaired_when_it_cannot_be_decoded() {
+    let fixture = fixture();
+    let (layout, meta) = full_segment(&fixture);
+    for object in meta.objects() {
+        let file = fixture.dir.path().join(&object.path);
+        let good = std::fs::read(&file).unwrap();
+        let (env, _) = restarted_with_peer(&fixture, good.clone());
+        read_all(&open(&env, &meta), &layout).unwrap();
+        // A reader begins at the end of a Parquet file, and at the start of any other.
+        flip_byte(&file, if *object == meta.data { good.len() - 1 } else { 0 });
+        read_all(&open(&env, &meta), &layout).unwrap();
+        assert!(std::fs::read(&file).unwrap() == good, "{}", object.path);
+    }
 }
 
 /// The checksums match, but the objects belong to another segment. This is a mix-up rather than a bad disk.
