@@ -97,6 +97,6 @@ pub use scan::table::{CollectionTable, ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 pub use search::{FusionOptions, is_rank_fusion, rank_fusion, unused_indexes, with_fusion_limit};
 pub use settings::{MergeJoins, Methods, RecheckSettings, RuleSet, SearchSettings};
 pub use shared_rows::SharedRows;
-pub use short_circuit::{behind_barrier, makes_long_value, with_policy};
+pub use short_circuit::{behind_barrier, can_fail, makes_long_value, with_policy};
 pub use system::{KeySet, Lookup, SystemRelation};
 pub use workarounds::volatile_coalesce::coalesce_once;

@@ -13,7 +13,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::utils::conjunction;
 use quiver_base::bits::BitsRef;
 use quiver_base::sparse::SparseRef;
-use quiver_base::{ColumnId, Error, Result, SqlType};
+use quiver_base::{ColumnId, Error, Result, SqlType, check_interrupts};
 use quiver_catalog::{Index, Table};
 use quiver_index::{Element, SparseVector};
 use quiver_storage::{
@@ -134,7 +134,14 @@ impl RowFilter for IndexedRows {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<BooleanArray> {
-        self.filter.evaluate(batch)
+        // The condition may fail on a dead row, or on one that an earlier release has accepted. Such a row is not in the index.
+        let is_in = |row: usize| -> Result<bool> {
+            let result = self.filter.evaluate(&batch.slice(row, 1));
+            check_interrupts()?;
+            Ok(result.is_ok_and(|it| it.true_count() > 0))
+        };
+        let one_by_one = || (0..batch.num_rows()).map(is_in).collect::<Result<Vec<bool>>>();
+        self.filter.evaluate(batch).or_else(|_| one_by_one().map(BooleanArray::from))
     }
 
     fn may_match(&self, stats: &dyn ColumnStats) -> Vec<bool> {

@@ -37,6 +37,11 @@ pub(crate) fn failure(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
     if visited.is_ok() { worst } else { Failure::Common }
 }
 
+/// Whether an expression over rows of `schema` fails on any values.
+pub fn can_fail(expr: &Expr, schema: &DFSchema) -> bool {
+    failure(expr, schema) > Failure::Never
+}
+
 /// The worst failure among an expression's per-row parts. Parts computed once for all rows, such as `$1 * 2`, do not count:
 /// PostgreSQL evaluates them before it reads any row.
 pub(crate) fn failure_on_row(expr: &Expr, columns: &dyn ExprSchema) -> Failure {

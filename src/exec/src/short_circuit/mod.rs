@@ -28,6 +28,7 @@ mod pushdown;
 pub(crate) use aggregate_filters::FiltersBeforeArguments;
 pub(crate) use barrier::{BelowFences, fence_function, has_fence, is_policy_mark, with_fences};
 pub use barrier::{behind_barrier, with_policy};
+pub use failure::can_fail;
 pub(crate) use failure::{
     Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values, of_part, reads_rows,
 };

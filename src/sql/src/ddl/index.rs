@@ -273,7 +273,7 @@ fn inverted_index(
 /// Adds the index to the catalog. Its files are built when the transaction commits.
 async fn add(ctx: &mut StatementContext<'_>, found: &Arc<Table>, index: Index) -> Result<Outcome> {
     let (id, is_vector, unique) = (index.id, index.is_vector(), index.unique);
-    let is_computed = index.columns.iter().any(|key| key.expression.is_some());
+    let has_texts = index.texts().next().is_some();
     let mut changed = (**found).clone();
     changed.indexes.push(index);
     let edit = put(ctx, changed);
@@ -283,7 +283,7 @@ async fn add(ctx: &mut StatementContext<'_>, found: &Arc<Table>, index: Index) -
     if table.is_partitioned() {
         return done("CREATE INDEX");
     }
-    if is_computed || is_vector {
+    if has_texts || is_vector {
         check_rows(ctx, &table).await?;
     }
     if unique {
@@ -303,10 +303,13 @@ pub(super) async fn check_key(ctx: &mut StatementContext<'_>, table: &Arc<Table>
     Box::pin(verify_exclusion(ctx, table, index)).await
 }
 
-/// Checks that the index expressions can be evaluated over the existing rows, as they must be for new rows.
+/// Checks that the expressions and conditions of indexes can be evaluated over the existing rows, as they must be for new rows.
 pub(super) async fn check_rows(ctx: &StatementContext<'_>, table: &Arc<Table>) -> Result<()> {
     let binder = Binder::of_newest(ctx);
     let checks = RowChecks::new(&binder, table)?;
+    if !checks.evaluates_indexes() {
+        return Ok(());
+    }
     let plan = binder.scan(table)?;
     let mut stream = binder.start(&plan).await?;
     while let Some(batch) = stream.next().await {

@@ -14,9 +14,9 @@ use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
-use quiver_catalog::{ConstraintKind, IndexText, Table};
+use quiver_catalog::{ConstraintKind, Table};
 use quiver_cluster::{Parcel, RefusedRow, Txn};
-use quiver_exec::IndexChecks;
+use quiver_exec::{IndexChecks, can_fail};
 use quiver_parser::parse_expression;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, CastStyle, from_datafusion, to_text_array};
@@ -42,7 +42,7 @@ pub(crate) struct RowChecks {
     /// The generated columns that models fill, by their place.
     embedded: Vec<(usize, EmbeddedColumn)>,
     indexes: Option<IndexChecks>,
-    /// The predicate and the expressions of each non-vector index that has an expression key.
+    /// The predicate and the expressions of each index that may fail on a row. `indexes` checks the keys of vector indexes.
     indexed: Vec<IndexedRows>,
     partition: PartitionConstraint,
     style: Arc<CastStyle>,
@@ -68,12 +68,16 @@ impl RowChecks {
         checks.sort_by(|a, b| a.0.cmp(&b.0));
         let indexes = IndexChecks::of(&binder.state, table);
         let mut indexed = Vec::new();
-        for index in table.indexes.iter().filter(|index| !index.is_vector()) {
-            let compiled = |text: &IndexText| row_condition(binder, table, &text.sql);
-            let values = index.columns.iter().filter_map(|key| key.expression.as_ref());
-            let values = values.map(compiled).collect::<Result<Vec<_>>>()?;
-            if !values.is_empty() {
-                indexed.push((index.predicate.as_ref().map(compiled).transpose()?, values));
+        for index in &table.indexes {
+            let keys = index.columns.iter().filter(|_| !index.is_vector());
+            let texts = keys.filter_map(|key| key.expression.as_ref());
+            let values = texts.map(|it| row_condition(binder, table, &it.sql)).collect::<Result<Vec<_>>>()?;
+            let condition = match &index.predicate {
+                Some(text) => index_condition(binder, table, &text.sql, !values.is_empty())?,
+                None => None,
+            };
+            if condition.is_some() || !values.is_empty() {
+                indexed.push((condition, values));
             }
         }
         let (mut generated, mut embedded) = (Vec::new(), Vec::new());
@@ -301,14 +305,23 @@ impl RowChecks {
         self.check_indexes(batch)
     }
 
-    /// Evaluates the index expressions over the rows that each index covers, to raise any errors.
+    /// Whether [`Self::check_indexes`] has anything to evaluate.
+    pub(crate) fn evaluates_indexes(&self) -> bool {
+        !self.indexed.is_empty() || self.indexes.is_some()
+    }
+
+    /// Evaluates the conditions of indexes, and their expressions over the rows that they cover, to raise any errors.
     pub(crate) fn check_indexes(&self, batch: &RecordBatch) -> Result<()> {
         for (condition, values) in &self.indexed {
             let rows = match condition {
                 None => batch.clone(),
                 Some(condition) => {
                     let is_in = condition.evaluate(batch).and_then(|it| it.into_array(batch.num_rows()));
-                    filter_record_batch(batch, is_in.map_err(from_datafusion)?.as_boolean())?
+                    let is_in = is_in.map_err(from_datafusion)?;
+                    if values.is_empty() {
+                        continue;
+                    }
+                    filter_record_batch(batch, is_in.as_boolean())?
                 }
             };
             for value in values.iter().filter(|_| rows.num_rows() > 0) {
@@ -358,6 +371,25 @@ fn shortened(text: &str) -> String {
 pub(super) fn row_condition(binder: &Binder, table: &Arc<Table>, sql: &str) -> Result<Arc<dyn PhysicalExpr>> {
     let (expr, schema) = row_expression(binder, table, sql)?;
     binder.engine.bind_expr(&binder.state, expr, &schema)
+}
+
+/// Compiles the condition of a partial index if it can fail, or if it selects the rows on which expressions are checked.
+fn index_condition(
+    binder: &Binder,
+    table: &Arc<Table>,
+    sql: &str,
+    selects_rows: bool,
+) -> Result<Option<Arc<dyn PhysicalExpr>>> {
+    let bound = row_expression(binder, table, sql)
+        .and_then(|(expr, schema)| Ok((binder.condition(expr, &schema, "WHERE")?, schema)));
+    match bound {
+        Ok((expr, schema)) if selects_rows || can_fail(&expr, &schema) => {
+            binder.engine.bind_expr(&binder.state, expr, &schema).map(Some)
+        }
+        Err(error) if selects_rows => Err(error),
+        // An earlier release may have left the text without its objects, which must not make the table read-only.
+        _ => Ok(None),
+    }
 }
 
 fn row_expression(binder: &Binder, table: &Arc<Table>, sql: &str) -> Result<(Expr, DFSchemaRef)> {

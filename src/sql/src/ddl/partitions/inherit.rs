@@ -352,7 +352,7 @@ impl TableMaker {
             return Ok(());
         };
         crate::ddl::tables::validation::check_rows(ctx, &table, &not_null, &checks, false).await?;
-        let may_fail = |index: &Index| index.columns.iter().any(|key| key.expression.is_some());
+        let may_fail = |index: &Index| index.texts().next().is_some();
         if table.indexes.iter().any(|index| before.index(index.id).is_none() && may_fail(index)) {
             crate::ddl::index::check_rows(ctx, &table).await?;
         }
