@@ -5,6 +5,7 @@ pub(in crate::ddl) mod inverted_class;
 pub(in crate::ddl) mod ivfflat_notices;
 pub(in crate::ddl) mod key;
 pub(in crate::ddl) mod text_index;
+mod time_constants;
 
 use super::constraint::{TableMaker, skipping};
 use super::done;

@@ -1,5 +1,6 @@
 //! Binds and validates the keys of CREATE INDEX (columns and expressions) and the predicate of a partial index.
 
+use super::time_constants::with_fixed_times;
 use crate::ddl::names::{row_site, type_names};
 use crate::ddl::tables::column_checks::is_system_column;
 use crate::index_compiler::{as_written, server_binder, without_parentheses};
@@ -163,7 +164,8 @@ pub(in crate::ddl) fn stored(
         .with_hint("Store the range in a generated column."));
     }
     let has_enum = !other_enums(&ctx.txn.database(), table, &defined.needs()).is_empty();
-    let (has_call, sql) = (defined.needs().iter().any(|it| matches!(it, Object::Routine(_))), defined.sql);
+    let has_call = defined.needs().iter().any(|it| matches!(it, Object::Routine(_)));
+    let sql = with_fixed_times(ctx, table, defined.sql)?;
     let text_search = crate::ddl::text_search::copy_for(&ctx.txn.database(), &table.columns, &sql, &columns)?;
     let mut text = IndexText { sql, ty, columns, text_search, routines: None };
     if has_call || has_enum {
