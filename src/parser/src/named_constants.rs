@@ -10,6 +10,7 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::{SqlType, TextSearchKind, split_name};
+use quiver_types::oids::shows_name;
 use std::ops::ControlFlow;
 
 /// Calls `visit` with each name, which it may change, and gives a name without a cast its cast. Returns whether the tree also
@@ -55,6 +56,19 @@ pub fn visit_relation_constants<T: VisitMut>(tree: &mut T, mut visit: impl FnMut
                 .map(|(_, text)| text),
         };
         constant.into_iter().for_each(&mut visit);
+        ControlFlow::<()>::Continue(())
+    });
+}
+
+/// Calls `visit` with the type and the text of each constant array of `regclass` or its relatives. It may change the text.
+pub fn visit_object_arrays<T: VisitMut>(tree: &mut T, mut visit: impl FnMut(&SqlType, &mut String)) {
+    let _ = visit_expressions_mut(tree, |expr| {
+        if let Some((data_type, text)) = typed_constant(expr)
+            && let Ok(ty @ SqlType::Array(_)) = crate::sql_type(data_type)
+            && shows_name(&ty)
+        {
+            visit(&ty, text);
+        }
         ControlFlow::<()>::Continue(())
     });
 }

@@ -213,7 +213,13 @@ impl Binder {
     /// which it is recognised from then on.
     fn resolve_written(&self, site: &Site, sql: &str) -> Result<Resolved> {
         let mut written = self.resolve_text(site, sql, false)?;
-        for ty in [SqlType::Regclass, SqlType::Regtype, SqlType::Regproc, SqlType::Regprocedure] {
+        let mut types = vec![SqlType::Regclass, SqlType::Regtype, SqlType::Regproc, SqlType::Regprocedure];
+        for (_, ty) in &written.notes.constants {
+            if constants::lists_objects(ty) && !types.contains(ty) {
+                types.push(ty.clone());
+            }
+        }
+        for ty in types {
             if let Some(tree) = constants::with_casts(self, (site, &written, false), &ty) {
                 written = self.resolve_text(site, &text(site, &tree), false)?;
             }

@@ -112,7 +112,9 @@ pub(crate) fn constraint_definition(context: &CatalogContext, oid: u32, pretty: 
 }
 
 fn condition(context: &CatalogContext, domain: &Domain, check: &DomainCheck, pretty: bool) -> String {
-    let usual = || condition_of_value(&check.sql, &domain.base, pretty);
+    let usual = || {
+        condition_of_value(&crate::deparse::visible::expression(context, &check.sql), &domain.base, pretty)
+    };
     let qualified = qualified::is_wanted(context)
         .then(|| qualified::expression_over(context, None, Some(&domain.base), &check.sql));
     qualified.flatten().unwrap_or_else(usual)

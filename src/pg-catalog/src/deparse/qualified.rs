@@ -176,6 +176,9 @@ impl<'a> Names<'a> {
     }
 
     fn qualify(mut self, tree: &mut impl VisitMut) {
+        if self.is_stored {
+            super::visible::name_oids(self.context, tree);
+        }
         let _ = tree.visit(&mut self);
     }
 

@@ -1,22 +1,27 @@
 //! Leaves out the schemas that a session does not need when it is shown a stored definition, as PostgreSQL does.
 
+use crate::CatalogNames;
 use crate::context::CatalogContext;
 use crate::context::names;
 use crate::context::names::{quote_ident, split_name};
+use arrow::array::{ArrayRef, StringArray};
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, DataType, Expr, ObjectName, Query, TableFactor, VisitMut, VisitorMut,
 };
 use quiver_parser::{
     NamedConstant, Statement, folded, idents, parse_expression, text_of, visit_named_constants,
-    visit_relation_constants,
+    visit_object_arrays, visit_relation_constants,
 };
 use quiver_types::catalog::is_function;
+use quiver_types::{CastStyle, from_text, to_text_array};
 use std::borrow::Cow;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 /// A stored expression.
 pub(crate) fn expression<'s>(context: &CatalogContext, sql: &'s str) -> Cow<'s, str> {
-    let tree = sql.contains('.').then(|| parse_expression(sql).ok()).flatten();
+    let may_have_oids = || sql.contains("'{") && sql.to_ascii_lowercase().contains("reg");
+    let tree = (sql.contains('.') || may_have_oids()).then(|| parse_expression(sql).ok()).flatten();
     tree.map_or(Cow::Borrowed(sql), |tree| Cow::Owned(text_of(&shortened(context, tree))))
 }
 
@@ -25,6 +30,20 @@ pub(crate) fn query(context: &CatalogContext, sql: &str) -> Option<Box<Query>> {
     let Statement::Plannable(tree) = quiver_parser::parse(sql).ok()?.pop()?.statement else { return None };
     let ast::Statement::Query(query) = *tree else { return None };
     Some(shortened(context, query))
+}
+
+/// Writes the names of the objects in constant arrays of `regclass` and its relatives, which are stored with oids. The oid of a
+/// dropped object stays, and so do the names that an earlier release has stored.
+pub(super) fn name_oids(context: &CatalogContext, tree: &mut impl VisitMut) {
+    visit_object_arrays(tree, |ty, text| {
+        let mut style = CastStyle::utc();
+        let names = CatalogNames { system: Arc::new(context.clone()), is_used: Arc::default() };
+        style.output.names = Some(Arc::new(names));
+        let stored: ArrayRef = Arc::new(StringArray::from(vec![text.as_str()]));
+        if let Ok(named) = from_text(&stored, ty, &style).and_then(|it| to_text_array(&it, ty, &style)) {
+            named.value(0).clone_into(text);
+        }
+    });
 }
 
 fn shortened<T: VisitMut>(context: &CatalogContext, mut tree: T) -> T {
@@ -42,6 +61,7 @@ fn shortened<T: VisitMut>(context: &CatalogContext, mut tree: T) -> T {
             shorten(name, |schema, name| shortener.is_function_visible(schema, name))
         }
     });
+    name_oids(context, &mut tree);
     let _ = tree.visit(&mut shortener);
     tree
 }

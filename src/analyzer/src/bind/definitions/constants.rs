@@ -19,6 +19,7 @@ use quiver_parser::parse_expression;
 use quiver_pg_catalog::dependencies::Site;
 use quiver_types::calendar::{DAY_US, Zone};
 use quiver_types::decode::{DateOrder, InputStyle};
+use quiver_types::oids::shows_name;
 use quiver_types::{CastStyle, from_text, to_text_array};
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -35,6 +36,11 @@ pub(super) fn may_change(ty: &SqlType) -> bool {
     matches!(ty.leaf(), SqlType::Enum(_) | SqlType::Record(_)) || quiver_functions::is_time(ty)
 }
 
+/// Whether a type is an array of `regclass` or one of its relatives.
+pub(super) fn lists_objects(ty: &SqlType) -> bool {
+    matches!(ty, SqlType::Array(_)) && shows_name(ty)
+}
+
 /// The constants whose enum labels have other names in the database `now`. `binder` has resolved the definition.
 pub(super) fn with_renamed_labels(binder: &Binder, site: &Site, old: &Resolved, now: &Database) -> Texts {
     found(binder, (site, old, true), |text, ty| {
@@ -49,7 +55,7 @@ pub(super) fn with_renamed_labels(binder: &Binder, site: &Site, old: &Resolved, 
 }
 
 /// The constants of a new definition that depend on the session's time zone, clock, DateStyle or IntervalStyle, as texts that do
-/// not.
+/// not. An array of names gets the oids of its objects, so that it follows them without depending on them, as in PostgreSQL.
 pub(super) fn without_session(binder: &Binder, site: &Site, written: &Resolved) -> Texts {
     let elsewhere = |time_zone, now_us, date_order, spreads_sign| CastStyle {
         input: InputStyle { time_zone, now_us, date_order, spreads_sign },
@@ -63,6 +69,9 @@ pub(super) fn without_session(binder: &Binder, site: &Site, written: &Resolved) 
     found(binder, (site, written, false), |text, ty| {
         let texts: ArrayRef = Arc::new(StringArray::from(vec![text]));
         let value = may_change(ty).then(|| from_text(&texts, ty, &binder.style).ok())??;
+        if lists_objects(ty) {
+            return Some(to_text_array(&value, ty, &CastStyle::utc()).ok()?.value(0).to_owned());
+        }
         let is_same = |style: &CastStyle| from_text(&texts, ty, style).is_ok_and(|it| *it == *value);
         (!others.iter().all(is_same))
             .then(|| Some(to_text_array(&value, ty, &binder.style.portable()).ok()?.value(0).to_owned()))?

@@ -1,0 +1,22 @@
+-- A constant array of regclass or its relatives follows its objects, and does not depend on them.
+CREATE SCHEMA s;
+CREATE TABLE a (x int);
+CREATE TABLE b (x int);
+CREATE TYPE e AS ENUM ('x');
+CREATE FUNCTION f(int) RETURNS int RETURN 1;
+CREATE VIEW v AS SELECT '{a,NULL,b}'::regclass[] AS c, '{e,int}'::regtype[] AS t, '{f(int)}'::regprocedure[] AS p, '{s}'::regnamespace[] AS n;
+CREATE TABLE d (r regclass[] DEFAULT '{a}' CHECK (r <> '{b}'));
+ALTER TABLE a RENAME TO "A 2";
+ALTER TABLE b SET SCHEMA s;
+ALTER TYPE e RENAME TO e2;
+ALTER FUNCTION f RENAME TO f2;
+ALTER SCHEMA s RENAME TO s2;
+SELECT * FROM v;
+SELECT pg_get_viewdef('v');
+SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef;
+INSERT INTO d VALUES ('{s2.b}');
+SET search_path = '';
+SELECT pg_get_viewdef('public.v') LIKE '%{public.e2,integer}%';
+RESET search_path;
+DROP TABLE s2.b;
+SELECT c::text ~ ',NULL,\d+}$' FROM v;
