@@ -13,6 +13,7 @@ mod json;
 mod jsonpath;
 mod math;
 mod misc;
+mod nullif;
 mod numeric;
 mod ordering;
 mod overloads;
@@ -64,6 +65,7 @@ pub use footprint::Footprint;
 pub use json::record::populate;
 pub use json::{json_member_text, json_operator};
 pub use math::{date_math, int_math};
+pub use nullif::nullif_by;
 pub use numeric::{
     NUMERIC_KEY, Neighbour, is_numeric_neighbour, numeric_aggregate, numeric_function, numeric_neighbour,
     numeric_result_type, under_numeric_key,

@@ -66,7 +66,7 @@ pub fn each_pair(condition: Expr, operands: [Field; 2]) -> Result<Function> {
 }
 
 /// An expression whose placeholders stand for the columns of the same names, and its volatility.
-fn compiled(of: Expr, schema: &SchemaRef) -> Result<(Arc<dyn PhysicalExpr>, Volatility)> {
+pub(crate) fn compiled(of: Expr, schema: &SchemaRef) -> Result<(Arc<dyn PhysicalExpr>, Volatility)> {
     let column = |expr: Expr| {
         Ok(match expr {
             Expr::Placeholder(placeholder) if schema.column_with_name(&placeholder.id).is_some() => {

@@ -2,20 +2,21 @@
 
 use super::{nesting, resolve, text_search, vectors};
 use crate::bind::build::{boxed, call, contains, null, subquery_of};
-use crate::bind::legacy::{as_released_decimal, numerics_by_value, of_released_decimal};
-use crate::bind::operators::{choices, subscripts};
+use crate::bind::legacy::{as_released_decimal, numerics_by_value, of_released_decimal, with_varchar_arrays};
+use crate::bind::operators::choices;
 use crate::bind::types::casts::{labelled, relabelled};
 use crate::bind::types::keys;
-use crate::bind::types::typing::{Typing, is_untyped};
+use crate::bind::types::typing::{Typing, comparable, is_untyped};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Cast;
-use datafusion::logical_expr::expr::{Case, ScalarFunction};
+use datafusion::logical_expr::expr::{Case, Placeholder, ScalarFunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF, lit};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{extreme, has_key, matching_arrays, numeric_function};
+use quiver_functions::{extreme, has_key, matching_arrays, nullif_by, numeric_function};
 use quiver_parser::{is_lost_in_choice, needs_label};
-use quiver_types::catalog::is_function;
+use quiver_types::catalog::{Choice, chosen_operator, is_function};
+use quiver_types::oids::{type_of_oid, type_oid};
 use quiver_types::{holds_numerics, is_integer, is_number, is_text, is_vector_like, without_modifier};
 use std::sync::Arc;
 
@@ -109,7 +110,7 @@ impl Typing<'_> {
         let (func, args) = exact_form(func, args, self)?;
         let args = numerics_by_value(func.name(), args, self)?;
         match func.name() {
-            "nullif" => nullif(func, args, self),
+            "nullif" => nullif(args, self),
             "greatest" | "least" => greatest_or_least(func, args, self),
             "coalesce" => coalesce(func, args, self),
             "nvl" if args.len() == 2 && self.all_of(&args)?.iter().any(holds_numerics) => {
@@ -246,14 +247,32 @@ fn make_array(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Res
     })
 }
 
-/// Builds NULLIF: NULL if the arguments are equal, otherwise the first. DataFusion's own function loses rows of outer joins.
-fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
-    let Ok([value, other]) = <[Expr; 2]>::try_from(args) else {
+/// Builds NULLIF. Its result has the type that the `=` operator takes at its left.
+fn nullif(args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let Ok([mut value, mut other]) = <[Expr; 2]>::try_from(args) else {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "NULLIF takes two arguments"));
     };
     nesting::check_nullif(&value)?;
+    if !comparable("=", &typing.of(&value)?, &typing.of(&other)?)
+        && let Some(converted) = typing.converted_operands("=", &value, &other)?
+    {
+        [value, other] = converted;
+    }
+    let (own, others) = (typing.of(&value)?, typing.of(&other)?);
+    let result = null_if_equal(value, other, typing)?;
+    let taken = match chosen_operator("=", &[type_oid(&own), type_oid(&others)]) {
+        Some(Choice::One(signature)) if signature.args[0] != type_oid(&own) => type_of_oid(signature.args[0]),
+        _ => None,
+    };
+    match taken.filter(|_| own != SqlType::Unknown && !typing.binder.keeps_nullif_types) {
+        Some(ty) => typing.cast(result, &ty),
+        None => Ok(result),
+    }
+}
+
+/// NULL if two values are equal, otherwise the first. DataFusion's own function loses rows of outer joins.
+fn null_if_equal(mut value: Expr, other: Expr, typing: &Typing<'_>) -> Result<Expr> {
     let (mut own, others) = (typing.of(&value)?, typing.of(&other)?);
-    let mut value = value;
     if matches!(others, SqlType::Numeric(_)) && (own == SqlType::Unknown || is_integer(&own)) {
         own = SqlType::Numeric(None);
         value = typing.cast(value, &own)?;
@@ -264,28 +283,21 @@ fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<
     {
         return Ok(called(by_value, vec![value, typing.adapt(other, &SqlType::Numeric(None))?]));
     }
+    // A CASE would contain the value twice, but a volatile value must be computed only once.
+    let is_volatile_query =
+        |part: &Expr| subquery_of(part).is_some_and(|it| !quiver_exec::is_repeatable(&it.subquery));
+    if value.is_volatile() || contains(&value, is_volatile_query) {
+        const VALUE: &str = "$value";
+        let (value, other) = with_varchar_arrays(value, other, typing)?;
+        let ty = typing.of(&value)?;
+        let stand_in = Placeholder::new_with_field(VALUE.to_owned(), Some(Arc::new(ty.field(VALUE, true))));
+        let (form, other, ..) = typing.pair(Expr::Placeholder(stand_in), other, "=")?;
+        let function = nullif_by(vectors::equality_operand(form, typing)?, VALUE, ty)?;
+        return Ok(call(function, vec![value, vectors::equality_operand(other, typing)?]));
+    }
     let (left, right, ty, _) = typing.pair(value.clone(), other, "=")?;
     // The result is the original value, not the form in which it was compared.
     let (value, ty) = if own == SqlType::Unknown { (keys::bare(left.clone()), ty) } else { (value, own) };
-    // A CASE would contain the value twice, but a volatile value must be computed only once.
-    if value.is_volatile() && value == left {
-        return choice(func, vec![left, right], typing);
-    }
-    // That function compares stored forms. `(array_remove(ARRAY[value], other))[1]` also has the value once, and compares keys.
-    let is_volatile_query =
-        |part: &Expr| subquery_of(part).is_some_and(|it| !quiver_exec::is_repeatable(&it.subquery));
-    if (is_integer(&ty) || matches!(ty, SqlType::Text | SqlType::Interval(_) | SqlType::Jsonb))
-        && (quiver_exec::varies_in_statement(&value) || contains(&value, is_volatile_query))
-        && keys::bare(left.clone()) == value
-    {
-        let (item, other) = (without_modifier(&ty), keys::bare(right.clone()));
-        let others = without_modifier(&typing.of(&other)?);
-        if others == item || item == SqlType::Int8 && is_integer(&others) {
-            let array = typing.call("make_array", vec![value])?;
-            let rest = typing.call("array_remove", vec![array, typing.cast(other, &item)?])?;
-            return subscripts::item(rest, lit(1_i32), typing);
-        }
-    }
     let (left, right) = (vectors::equality_operand(left, typing)?, vectors::equality_operand(right, typing)?);
     let equal = Expr::BinaryExpr(BinaryExpr::new(Box::new(left), Operator::Eq, Box::new(right)));
     let null = typing.adapt(Expr::Literal(ScalarValue::Null, None), &ty)?;
@@ -295,7 +307,6 @@ fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<
         when_then_expr: vec![(Box::new(Expr::IsTrue(Box::new(equal))), Box::new(null))],
         else_expr: Some(Box::new(value)),
     });
-    // A varchar is compared as text, so the result is text.
     Ok(if keys::is_lost(&ty) { labelled(case, &ty) } else { case })
 }
 
