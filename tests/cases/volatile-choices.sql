@@ -19,3 +19,16 @@ SELECT count(DISTINCT x) FROM (VALUES ((SELECT nextval('s'))), ((SELECT nextval(
 SELECT a = b FROM (SELECT (SELECT drawn()) AS a, (SELECT drawn()) AS b) p;
 UPDATE pairs SET a = (SELECT drawn()), b = (SELECT drawn()) RETURNING a = b;
 SELECT currval('s');
+-- NULLIF computes its value once even if it compares the value in another form.
+SELECT setval('s', 100);
+SELECT nullif(drawn(), 0::float8), nullif(drawn()::real, 0), nullif(drawn()::char(5), '103'), nullif(drawn()::varchar(5), '');
+SELECT nullif(date '2020-01-01' + drawn()::int, timestamp '2020-01-01'), nullif(ARRAY[drawn() * 1.0], '{106}'), nullif(ARRAY[drawn()], '{0}');
+SELECT nullif(drawn() * '-0'::float8, 0), nullif(drawn()::int, 109::bigint), nullif((SELECT drawn() + a FROM pairs) - b, 0::real) FROM pairs;
+SELECT currval('s');
+-- Equal subqueries run separately in conditions and grouped queries, and still match the keys.
+SELECT count(*) FROM pairs WHERE (SELECT drawn()) = (SELECT drawn());
+SELECT (SELECT drawn()) = (SELECT drawn()) FROM pairs GROUP BY a HAVING (SELECT drawn()) <> (SELECT drawn());
+SELECT DISTINCT (SELECT drawn()) = (SELECT drawn()) FROM pairs;
+SELECT DISTINCT (SELECT drawn()) > 0, a + (SELECT drawn()) > 0 FROM pairs ORDER BY a + (SELECT drawn()) > 0;
+SELECT a + (SELECT drawn()) > 0, a + (SELECT drawn()) > 1 FROM pairs GROUP BY a + (SELECT drawn()) HAVING a + (SELECT drawn()) > 0;
+SELECT a + (SELECT nextval('s')) > 0, a + (SELECT nextval('s')) > 1 FROM pairs GROUP BY a + (SELECT nextval('s'));

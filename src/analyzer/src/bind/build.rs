@@ -65,6 +65,23 @@ pub fn has_subquery(expr: &Expr) -> bool {
     contains(expr, |part| subquery_of(part).is_some())
 }
 
+/// Whether two expressions are equal, apart from the names that make repeated volatile subqueries run separately.
+pub(super) fn is_written_alike(one: &Expr, other: &Expr) -> bool {
+    let unnamed = |expr: &Expr| {
+        let mut expr = expr.clone();
+        let replaced = replace(&mut expr, |part| {
+            let Expr::ScalarSubquery(query) = part else { return None };
+            let LogicalPlan::SubqueryAlias(named) = query.subquery.as_ref() else { return None };
+            Some(Expr::ScalarSubquery(subquery(named.input.as_ref().clone())))
+        });
+        replaced.ok().map(|()| expr)
+    };
+    one == other
+        || has_subquery(one)
+            && has_subquery(other)
+            && unnamed(one).is_some_and(|it| Some(it) == unnamed(other))
+}
+
 /// Adds to `found` the outermost parts of an expression that pass a test: each once, unless it is volatile.
 pub(super) fn collect(expr: &Expr, test: impl Fn(&Expr) -> bool, found: &mut Vec<Expr>) {
     // The closure never fails.

@@ -106,8 +106,6 @@ impl Analyzer<'_> {
 
     /// The arguments, the order and the filter of an aggregate or a window function.
     pub(super) fn aggregate_params(&mut self, call: &Call<'_>) -> Result<AggregateFunctionParams> {
-        let matched_targets = self.scope.matches_targets;
-        self.scope.matches_targets |= call.distinct && !call.order_by.is_empty();
         let mut args = match (call.name.as_str(), call.args) {
             _ if let Some((value, _)) = &call.given => vec![value.clone()],
             // PostgreSQL refuses `count()`. Released versions did not, and views that they stored may have it.
@@ -120,7 +118,6 @@ impl Analyzer<'_> {
             (name, args) => self.arguments(name, args)?,
         };
         let mut order_by = self.sort_keys(call.order_by)?;
-        self.scope.matches_targets = matched_targets;
         order_by.extend(call.given.iter().flat_map(|(_, keys)| keys.clone()));
         for key in &call.node.within_group {
             let (key, collation) = self.sort_key(key)?;

@@ -18,7 +18,7 @@ use datafusion::logical_expr::{AggregateUDF, Distinct, DistinctOn, Expr, Logical
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{array_agg, array_of_nothing, extreme_items, typed_as};
-use quiver_types::{from_datafusion, is_number, without_modifier};
+use quiver_types::{from_datafusion, is_number, is_vector_like, without_modifier};
 use std::sync::Arc;
 
 /// Whether the values of type `item` keep their order when they are converted for a comparison with an `operand`.
@@ -112,20 +112,21 @@ impl Analyzer<'_> {
             _ => self.subquery_rows(query)?,
         };
         let plan = self.only_column(query, rows)?;
-        // Most user-defined functions are volatile only by default. Their subquery stays equal to its copies where groups or the
-        // bound of a search need that.
-        let needs_equal = self.scope.matches_targets || self.scope.clause == Clause::Where;
-        if needs_equal && self.binder.reads.calls.lock().len() > calls {
+        // Most user-defined functions are volatile only by default, so a query vector that one computes stays equal to its copies.
+        let is_vector = SqlType::of_field(plan.schema().field(0)).is_some_and(|ty| is_vector_like(ty.leaf()));
+        if is_vector && self.scope.clause == Clause::Where && self.binder.reads.calls.lock().len() > calls {
             return Ok(subquery_forms::value(plan));
         }
         self.distinct_subquery(plan)
     }
 
-    /// A scalar subquery. Equal ones run only once, so a volatile one that is repeated gets a name that no other has. In the
-    /// clauses that refer to the select list, it has to remain equal.
+    /// A scalar subquery. Equal ones run only once, so a volatile one that is repeated gets a name that no other has. The keys
+    /// of groups and sorts are matched without these names.
     fn distinct_subquery(&mut self, plan: LogicalPlan) -> Result<Expr> {
-        let may_differ =
-            matches!(self.scope.clause, Clause::Select | Clause::Update | Clause::Values | Clause::Where);
+        let may_differ = matches!(
+            self.scope.clause,
+            Clause::Select | Clause::Update | Clause::Values | Clause::Where | Clause::Having
+        );
         if !may_differ || quiver_exec::is_repeatable(&plan) || !plan.all_out_ref_exprs().is_empty() {
             return Ok(subquery_forms::value(plan));
         }

@@ -7,8 +7,8 @@ use super::targets::Targets;
 use super::totals::with_grand_total;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{
-    UniqueNames, boxed, call, collect, column, columns, computed_once, contains, filter, position_among,
-    project, replace, subquery_of,
+    UniqueNames, boxed, call, collect, column, columns, computed_once, contains, filter, is_written_alike,
+    position_among, project, replace, subquery_of,
 };
 use crate::bind::clause::Clause;
 use crate::bind::names::scope::{PRESENT_COLUMN, Relation, Source};
@@ -148,6 +148,16 @@ impl Analyzer<'_> {
         for set in &mut sets {
             let mut seen = HashSet::new();
             set.retain(|key| seen.insert(*key));
+        }
+        // A part that reads columns is grouped if it repeats a key, although their volatile subqueries have different names.
+        if !self.scope.volatile_subqueries.is_empty() {
+            for expr in targets.iter_mut().chain(&mut having) {
+                replace(expr, |part| {
+                    let equal = keys.iter().find(|key| *key == part);
+                    let is_repeated = |key: &&Expr| key.any_column_refs() && is_written_alike(key, part);
+                    equal.or_else(|| keys.iter().find(is_repeated)).cloned()
+                })?;
+            }
         }
 
         // `calls` holds the parts of the targets that the aggregates replace, in the same order.

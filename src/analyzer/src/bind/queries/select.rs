@@ -23,7 +23,7 @@ use crate::bind::types::typing::is_untyped;
 use datafusion::logical_expr::expr::{Case, Sort};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::sql::sqlparser::ast::{Distinct, GroupByExpr, OrderByExpr, Select};
+use datafusion::sql::sqlparser::ast::{Distinct, OrderByExpr, Select};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::collections::HashSet;
 
@@ -90,8 +90,6 @@ impl Analyzer<'_> {
         self.scope.locked = std::mem::take(&mut self.next_locked);
         self.scope.locked.is_sorted = !order.is_empty();
         self.scope.whole_rows = WholeRows::of(select, order);
-        self.scope.matches_targets = select.distinct.is_some()
-            || !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
         let plan = self.relations_of(&select.from)?;
         self.define_windows(&select.named_window)?;
         let (functions, had_changed_setting) =

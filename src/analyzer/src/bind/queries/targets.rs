@@ -2,6 +2,7 @@
 //! BY and DISTINCT ON refer to targets by position, so that an expression is computed once however often it is named.
 
 use crate::bind::analyzer::Analyzer;
+use crate::bind::build::is_written_alike;
 use crate::bind::clause::Clause;
 use crate::bind::expressions::bare;
 use crate::bind::expressions::declared_domains::Domains;
@@ -195,7 +196,9 @@ impl Analyzer<'_> {
                     }
                     _ => self.collated_expression(key, clause)?,
                 };
-                let at = targets.exprs.iter().position(|target| *target == expr).unwrap_or_else(|| {
+                let equal = targets.exprs.iter().position(|target| *target == expr);
+                let alike = equal.or_else(|| targets.exprs.iter().position(|it| is_written_alike(it, &expr)));
+                let at = alike.unwrap_or_else(|| {
                     targets.exprs.push(expr);
                     targets.exprs.len() - 1
                 });
@@ -221,7 +224,7 @@ pub(super) fn output_named(
             let name = folded(ident);
             let mut found = (0..targets.names.len()).filter(|at| targets.names[*at] == name);
             let Some(first) = found.next() else { return Ok(None) };
-            if found.any(|other| targets.exprs[other] != targets.exprs[first]) {
+            if found.any(|other| !is_written_alike(&targets.exprs[other], &targets.exprs[first])) {
                 let message = format!("{clause} \"{name}\" is ambiguous");
                 return Err(at_span(Error::new(SqlState::AMBIGUOUS_COLUMN, message), ident.span));
             }
