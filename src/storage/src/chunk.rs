@@ -158,6 +158,11 @@ impl Chunk {
         }
     }
 
+    /// Whether the row ids ascend.
+    pub(crate) fn is_in_id_order(&self) -> bool {
+        self.order.get_or_init(|| order_of(self.row_ids())).is_none()
+    }
+
     /// The position of a stored column in the schema.
     fn place(&self, id: ColumnId) -> Option<usize> {
         self.columns.iter().find(|(column, _)| *column == id).map(|(_, place)| *place)

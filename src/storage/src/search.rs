@@ -2,6 +2,7 @@
 //! all shards. Rows whose vector is NULL come after all others, as PostgreSQL sorts them.
 
 mod allowed;
+mod by_id;
 mod cold;
 mod filter_cost;
 mod key_group;

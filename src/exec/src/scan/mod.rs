@@ -38,8 +38,9 @@ use crate::scan::partitions::PrunedNames;
 use crate::scan::ranked::Ranking;
 use crate::scan::sample::Sampler;
 use crate::scan::sort_bound::SortBound;
+use crate::scan::table::{ROW_COLUMN, SHARD_COLUMN};
 use crate::{MergeJoins, SearchSettings};
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -178,6 +179,23 @@ impl CollectionScanExec {
         let CollectionScanExec { projection, properties, .. } =
             Self::new(table, schema, columns, projection, self.partitions())?;
         Ok(CollectionScanExec { projection, properties, ..self })
+    }
+
+    /// The scan with the shard and the id of each row as two further output columns.
+    pub(crate) fn with_row_ids(mut self) -> Result<Self> {
+        let (mut fields, mut columns) = (self.table_schema.fields().to_vec(), self.table_columns.to_vec());
+        let mut projection = self.projection.to_vec();
+        for (column, name) in [(ScanColumn::Shard, SHARD_COLUMN), (ScanColumn::Row, ROW_COLUMN)] {
+            let at = columns.iter().position(|it| *it == column).unwrap_or(columns.len());
+            if at == columns.len() {
+                fields.push(Arc::new(Field::new(name, DataType::Int64, false)));
+                columns.push(column);
+            }
+            projection.push(at);
+        }
+        self.table_schema = Arc::new(Schema::new_with_metadata(fields, self.table_schema.metadata().clone()));
+        self.table_columns = columns.into();
+        self.with_columns(projection)
     }
 
     /// The scan with the presence of some columns in their places. The columns are given by their positions in the table.

@@ -15,6 +15,7 @@
 //! | file | job |
 //! |---|---|
 //! | `rule.rs` | finds the sorts and ranks that need only their first rows |
+//! | `row_ids.rs`, `tie_breakers.rs` | give the sorts that remain above a search the same order on every page |
 //! | `branches.rs` | finds the tables to search below joins and UNION ALL |
 //! | `carried_distance.rs` | passes distances instead of vectors through those joins |
 //! | `groups.rs` | traces a search through `DISTINCT ON`, aggregates and windows |
@@ -45,6 +46,7 @@ mod partitions;
 mod pattern;
 mod ranking;
 mod recheck;
+mod row_ids;
 mod rule;
 mod run;
 mod sequence;

@@ -88,7 +88,9 @@ impl Search {
         let (root, columns) = (&self.source.table, &self.source.table_columns);
         let binding = Binding::new(columns, self.predicate.as_ref(), statement)?;
         let nulls = self.null_predicate.as_ref().map(|it| it.resolved(statement)).transpose()?;
-        let selected = prune(statement, root, binding.predicate.as_ref(), &[])?;
+        let mut selected = prune(statement, root, binding.predicate.as_ref(), &[])?;
+        // Storage breaks ties by the position of a shard, and `Hits` by its id. The shards of one table have consecutive ids.
+        selected.sort_by_key(|partition| partition.table.shards.first().copied());
         // A partial index may be searched only with a filter.
         let is_partial = match vectors {
             Some(vectors) => vectors.index.as_ref().is_some_and(|index| index.is_partial),

@@ -2,6 +2,7 @@
 
 use super::keys::{computed, is_fixed, sorts_looked_up_rows};
 use super::pattern::{NearestOrder, Pipeline};
+use super::row_ids::{breaks_ties_by_row_id, with_ties_by_row_id};
 use super::shards::Wanted;
 use super::tie_breakers::{RepeatedSorts, with_total_order};
 use super::{Goal, SearchExec, branches, fusion, words};
@@ -102,6 +103,14 @@ fn replaced(better: Option<Plan>, plan: Plan) -> Transformed<Plan> {
 
 fn searched(plan: Plan, demand: Demand, above: Option<&RepeatedSorts>) -> Result<Transformed<Plan>> {
     let is_known = above.is_some_and(|sorts| sorts.shared_columns(&plan).is_some());
+    let is_top_k = plan.fetch().is_some() || demand.is_limited && demand.fetch.is_some();
+    // A repetition of a sort above must break ties as that sort does.
+    if is_top_k
+        && !is_known
+        && let Some(plan) = with_ties_by_row_id(&plan)?
+    {
+        return Ok(Transformed::yes(searched(plan, demand, above)?.data));
+    }
     let own = if is_known { None } else { RepeatedSorts::starting_at(&plan)? };
     let (sorts, below) = (own.as_ref().or(above), demand.below(&plan));
     let shared = sorts.and_then(|sorts| sorts.shared_columns(&plan)).unwrap_or_default();
@@ -130,14 +139,15 @@ fn first_rows(input: &Plan, key: &PhysicalSortExpr, wanted: Wanted) -> Result<Op
 /// As [`first_rows`], for a sort that stays above the plan, unless that is a single search and the sort is not repeated. Such a sort
 /// decides among equal distances by other columns than a search does, so all pages must give it the same rows of a group of duplicates.
 fn first_rows_of_sort(
-    input: &Plan,
+    sort: &SortExec,
     key: &PhysicalSortExpr,
     wanted: Wanted,
     is_repeated: bool,
 ) -> Result<Option<Plan>> {
-    match first_rows(input, key, wanted)? {
+    match first_rows(sort.input(), key, wanted)? {
         Some(plan) if !wanted.ties && (is_repeated || !plan.is::<SearchExec>()) => {
-            first_rows(input, key, Wanted { ties: true, unranked_rows_tie: false, ..wanted })
+            let unranked_rows_tie = !breaks_ties_by_row_id(sort);
+            first_rows(sort.input(), key, Wanted { ties: true, unranked_rows_tie, ..wanted })
         }
         plan => Ok(plan),
     }
@@ -147,7 +157,7 @@ fn first_rows_of_sort(
 fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<Option<Plan>> {
     // A count that was evaluated after the logical optimizer has not reached its sort.
     let limit = demand.fetch.filter(|_| demand.is_limited).and_then(|fetch| fetch.checked_add(demand.skip));
-    let (mut first, ties) = (sort.expr().first(), sort.expr().len() > 1);
+    let (mut first, ties) = (sort.expr().first(), sort.expr().len() > 1 && !breaks_ties_by_row_id(sort));
     let Some(k) = sort.fetch().or(limit) else {
         return if demand.is_result { for_cursor(sort) } else { Ok(None) };
     };
@@ -167,7 +177,7 @@ fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<
     };
     let is_repeated = !shared.is_empty();
     let input = match pulled {
-        None => first_rows_of_sort(sort.input(), first, wanted, is_repeated)?,
+        None => first_rows_of_sort(sort, first, wanted, is_repeated)?,
         pulled => pulled,
     };
     let input = match input {
@@ -179,7 +189,7 @@ fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<
         // A bound has asked for the fusion, whose equal scores need the same order on every page.
         None if sort.input().exists(|node| Ok(fusion::searches_for_fusion(node)))? => sort.input().clone(),
         // Without a total order, the inline executor and the pages would each order equal distances in their own way.
-        None if sorts_looked_up_rows(sort) => sort.input().clone(),
+        None if sorts_looked_up_rows(sort) || breaks_ties_by_row_id(sort) => sort.input().clone(),
         None => return Ok(None),
     };
     Ok(Some(match input.downcast_ref::<SearchExec>().filter(|_| !ties && !is_repeated) {

@@ -125,7 +125,7 @@ impl Execution<'_> {
                 let hits = resumption.round(search.wanted, &|stage| self.any_hits(stage.rows))?;
                 return in_batches(hits);
             }
-            if !search.wanted.is_on_demand {
+            if search.wanted.rows_if_unranked() < usize::MAX {
                 return Ok((self.any_rows(|group| group.predicate.as_ref())?, None));
             }
             in_batches(self.any_hits(usize::MAX)?)
@@ -220,8 +220,11 @@ impl Execution<'_> {
         if is_approximate && let Some(rows) = self.all_within_bound(vectors, query, wanted.page)? {
             return Ok(rows.slice(0, rows.num_rows().min(wanted.rows_if_unranked())));
         }
-        // An exact search misses no row, so a later page needs no stages.
-        let first_stage = wanted.limit().filter(|_| !is_approximate).unwrap_or(wanted.first_stage);
+        // An exact search misses no row, so a later page needs no stages, unless a segment breaks ties otherwise than by row id.
+        let is_by_id =
+            |group: &ShardGroup<'_>| group.view.snapshots().all(|(it, _)| it.has_segments_in_id_order());
+        let is_total = !is_approximate && self.groups.iter().all(is_by_id);
+        let first_stage = wanted.limit().filter(|_| is_total).unwrap_or(wanted.first_stage);
         sequence.reach(Wanted { first_stage, ..wanted }, &search)?;
         if is_approximate && self.search.within.is_some() {
             let rows = sequence.hits.fetch(source, 0..sequence.count(wanted), fetched)?;
@@ -344,12 +347,43 @@ impl Execution<'_> {
         Ok(hits)
     }
 
-    /// Any rows that pass a predicate, up to the number that the search wants.
+    /// The first rows by shard and row id that pass a predicate, each with the same distance.
+    pub(super) fn first_by_id(
+        &self,
+        predicate: for<'a> fn(&'a ShardGroup<'_>) -> Option<&'a Arc<Predicate>>,
+        count: usize,
+        distance: Option<f64>,
+    ) -> Result<Hits> {
+        let mut hits = Hits::default();
+        for group in self.groups {
+            self.statement.count_scan(&group.source.table, None);
+            let filter = predicate(group).map(|it| it.prepare(self.statement)).transpose()?;
+            let mut own = Vec::new();
+            for (shard, (snapshot, layout)) in group.view.snapshots().enumerate() {
+                self.statement.check_cancel()?;
+                let found = snapshot.first_by_id(layout, filter.as_deref(), count - own.len())?;
+                own.extend(found.into_iter().map(|hit| ShardHit { shard, hit: Hit { distance, ..hit } }));
+                if own.len() == count {
+                    break;
+                }
+            }
+            hits.extend(&group.source, &group.view, own);
+        }
+        hits.keep_first(count, false);
+        Ok(hits)
+    }
+
+    /// Rows that pass a predicate, up to the number that the search wants. They are any rows, unless a sort orders them by row id.
     fn any_rows(
         &self,
         predicate: for<'a> fn(&'a ShardGroup<'_>) -> Option<&'a Arc<Predicate>>,
     ) -> Result<RecordBatch> {
-        let (mut left, mut batches) = (self.search.wanted.rows_if_unranked(), Vec::new());
+        let wanted = self.search.wanted;
+        if !wanted.unranked_rows_tie {
+            let hits = self.first_by_id(predicate, wanted.k, None)?;
+            return hits.fetch(&self.search.source, 0..hits.len(), self.outputs.fetched());
+        }
+        let (mut left, mut batches) = (wanted.rows_if_unranked(), Vec::new());
         for group in self.groups {
             let filter = predicate(group).map(|it| it.prepare(self.statement)).transpose()?;
             let rows = group.source.any_rows(&group.view, self.outputs.fetched(), left, filter)?;

@@ -9,7 +9,6 @@ use crate::search::ranking::Ranking;
 use crate::search::run::Execution;
 use crate::search::sequence::Sequence;
 use crate::search::shards::Wanted;
-use arrow::record_batch::RecordBatch;
 use quiver_base::{Error, Result, RowId, ShardId, interrupt_flag, interruptible};
 use quiver_storage::side_by_side;
 use quiver_types::from_datafusion;
@@ -139,14 +138,9 @@ impl Sums {
 pub(in crate::search) fn fill(mut scored: Hits, run: &Execution<'_>, wanted: Wanted) -> Result<Hits> {
     if scored.len() < wanted.k {
         let known: HashSet<_> = (0..scored.len()).map(|at| scored.identity(at)).collect();
-        let (mut any, count) = (Hits::default(), wanted.rows_if_unranked());
-        let zeros = |rows: &RecordBatch| Ok(vec![Some(0.0); rows.num_rows()]);
-        run.scan(&mut any, &[], &zeros, |any| any.len() < count)?;
-        // These rows stay in the order of the scan, which is the same for every page.
-        scored.keep_first(wanted.k, false);
-        scored.append(&any, (0..any.len()).filter(|at| !known.contains(&any.identity(*at))));
-        scored.truncate(count);
-        return Ok(scored);
+        let first =
+            run.first_by_id(|group| group.predicate.as_ref(), wanted.rows_if_unranked(), Some(0.0))?;
+        scored.append(&first, (0..first.len()).filter(|at| !known.contains(&first.identity(*at))));
     }
     scored.keep_best_scores(wanted);
     Ok(scored)

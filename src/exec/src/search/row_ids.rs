@@ -1,0 +1,132 @@
+//! Makes a top-k sort by BM25 scores break ties as a search does, by shard and row id.
+//!
+//! All rows without a query word tie, and they may be the whole table. A sort that ordered them by their other columns would need
+//! all of them for each page. With the order of the search, it needs only the first k, and a complete plan picks the same ones.
+//!
+//! ```text
+//! Sort: score fetch=k          Projection: without shard and row
+//!   Join                 =>      Sort: score, shard, row fetch=k
+//!     docs                         Join
+//!     authors                        docs, with shard and row
+//!                                    authors
+//! ```
+
+use super::pattern::{NearestOrder, Pipeline};
+use crate::bm25::Score;
+use crate::expressions::columns::{Output, outputs_of, same};
+use crate::operators::rounds::Step;
+use crate::plan_nodes::{Expression, Plan, windows_of};
+use crate::scan::CollectionScanExec;
+use crate::scan::table::{ROW_COLUMN, SHARD_COLUMN};
+use arrow::datatypes::Schema;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::error::Result;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::{PhysicalSortExpr, ScalarFunctionExpr};
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::union::UnionExec;
+use std::sync::Arc;
+
+/// A plan with the rows of a sort, in which it and its repetitions below break ties by row id. Returns `None` unless the only key
+/// has a score, and the ids of the scored rows can reach the sort.
+pub(super) fn with_ties_by_row_id(plan: &Plan) -> Result<Option<Plan>> {
+    let Some(sort) = plan.downcast_ref::<SortExec>() else { return Ok(None) };
+    let key = sort.expr().first();
+    // A single search has this order anyway, and replaces its sort.
+    if let Some(pipeline) = Pipeline::below(sort.input())?.filter(|it| it.members.is_none())
+        && let Some(order) = NearestOrder::of(&pipeline.over_table(key.expr.clone())?, key.options.descending)
+        && (!order.is_score() || pipeline.ranking(order, false)?.is_some())
+    {
+        return Ok(None);
+    }
+    let Some(sorted) = sorted_with_ids(sort, &key.expr)? else { return Ok(None) };
+    let schema = plan.schema();
+    let outputs = columns(&schema, 0..schema.fields().len());
+    let projected: Plan = Arc::new(ProjectionExec::try_new_with_schema_metadata(outputs, sorted, &schema)?);
+    Ok((projected.schema() == schema).then_some(projected))
+}
+
+/// Whether the keys after the first are those that [`with_ties_by_row_id`] adds.
+pub(super) fn breaks_ties_by_row_id(sort: &SortExec) -> bool {
+    let names = sort.expr().iter().skip(1).map(|key| key.expr.downcast_ref::<Column>().map(Column::name));
+    names.eq([Some(SHARD_COLUMN), Some(ROW_COLUMN)])
+}
+
+/// As [`with_ids`], for a sort, whose only key must be `key`.
+fn sorted_with_ids(sort: &SortExec, key: &Expression) -> Result<Option<Plan>> {
+    if sort.expr().len() > 1 || sort.preserve_partitioning() || !same(key, &sort.expr().first().expr) {
+        return Ok(None);
+    }
+    let Some(input) = with_ids(sort.input(), key)? else { return Ok(None) };
+    let (mut order, at) = (sort.expr().clone(), sort.input().schema().fields().len());
+    let ids = columns(&input.schema(), at..at + 2);
+    order.extend(ids.into_iter().map(|(id, _)| PhysicalSortExpr::new_default(id)));
+    Ok(Some(Arc::new(SortExec::new(order, input).with_fetch(sort.fetch()))))
+}
+
+/// The plan with two more columns at the end, which hold the shard and the id of the row that `key` scores.
+fn with_ids(plan: &Plan, key: &Expression) -> Result<Option<Plan>> {
+    if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
+        let is_score = |call: &ScalarFunctionExpr| Score::of(call.fun()).is_some();
+        let has_score = key.exists(|part| Ok(part.downcast_ref().is_some_and(is_score)))?;
+        if !has_score || scan.lookup.is_some() || scan.limit().is_some() {
+            return Ok(None);
+        }
+        return Ok(Some(Arc::new(scan.clone().with_row_ids()?)));
+    }
+    if let Some(sort) = plan.downcast_ref::<SortExec>() {
+        return sorted_with_ids(sort, key);
+    }
+    if plan.is::<UnionExec>() {
+        let inputs = plan.children().into_iter().map(|input| with_ids(input, key));
+        return inputs.collect::<Result<Option<Vec<_>>>>()?.map(UnionExec::try_new).transpose();
+    }
+    let Some(step) = step_for_ids(plan, key)? else { return Ok(None) };
+    let Some(input) = with_ids(step.input(), &step.keys[0])? else { return Ok(None) };
+    let (schema, at) = (plan.schema(), step.input().schema().fields().len());
+    let width = schema.fields().len();
+    let (mut outputs, input) = match plan.downcast_ref::<ProjectionExec>() {
+        Some(projection) => (outputs_of(projection), input),
+        None => {
+            let widened = step.over(input)?;
+            if step.side == 1 || at == width {
+                return Ok(Some(widened));
+            }
+            // The operator has put further columns after the ids.
+            (columns(&widened.schema(), (0..at).chain(at + 2..width + 2)), widened)
+        }
+    };
+    let (below, mut fields) = (input.schema(), schema.fields().to_vec());
+    outputs.extend(columns(&below, at..at + 2));
+    fields.extend_from_slice(&below.fields()[at..at + 2]);
+    let schema = Schema::new_with_metadata(fields, schema.metadata().clone());
+    Ok(Some(Arc::new(ProjectionExec::try_new_with_schema_metadata(outputs, input, &schema)?)))
+}
+
+/// The step through an operator that can pass on further columns of its input.
+fn step_for_ids<'a>(plan: &'a Plan, key: &Expression) -> Result<Option<Step<'a>>> {
+    let keys = vec![key.clone()];
+    if windows_of(plan).is_some() {
+        let width = plan.children()[0].schema().fields().len();
+        let reads_input = collect_columns(key).iter().all(|it| it.index() < width);
+        return Ok(reads_input.then_some(Step { plan, side: 0, keys, keeps_rows: true }));
+    }
+    let is_join = plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>();
+    if is_join || plan.is::<ProjectionExec>() || plan.is::<FilterExec>() {
+        Step::of(plan, &keys)
+    } else {
+        Ok(None)
+    }
+}
+
+fn columns(schema: &Schema, positions: impl Iterator<Item = usize>) -> Vec<Output> {
+    let column = |at: usize| {
+        let name = schema.field(at).name();
+        (Arc::new(Column::new(name, at)) as Expression, name.clone())
+    };
+    positions.map(column).collect()
+}

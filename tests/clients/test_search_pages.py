@@ -1,0 +1,56 @@
+"""The pages of a search have each row once, also among the rows that tie because they match nothing."""
+
+import pytest
+
+ROWS, PAGE = 60, 10
+LAYOUTS = {
+    "partition key": ["WITH (shards = 2, partition_key = tenant)"],
+    # The partition with the lower bounds gets the higher shard id.
+    "partitions": ["PARTITION BY RANGE (id)", "FROM (30) TO (99)", "FROM (0) TO (30)"],
+}
+SCORE, SUM = "body <@> 'rare'", "2 * (title <@> 'rare') + (body <@> 'rare')"
+JOINED = "notes JOIN tenants USING (tenant)"
+SEARCHES = [
+    f"id FROM notes ORDER BY {SCORE}",
+    f"id FROM notes ORDER BY {SUM}",
+    f"id FROM {JOINED} ORDER BY {SCORE}",
+    f"id FROM {JOINED} ORDER BY {SUM}",
+    f"id FROM {JOINED} ORDER BY -({SCORE}) DESC",
+    f"id, name FROM notes LEFT JOIN tenants USING (tenant) ORDER BY {SCORE}",
+    f"id, row_number() OVER (ORDER BY {SCORE}) FROM notes ORDER BY {SCORE}",
+    f"id FROM {JOINED} GROUP BY id ORDER BY min({SCORE})",
+    f"id FROM notes ORDER BY rrf({SCORE}, title <@> 'rare')",
+    "id FROM notes ORDER BY terms <#> '{1:1}/2'",
+    "id FROM notes ORDER BY tokens @# ARRAY['[1,0]']::vector[]",
+    f"id FROM {JOINED} ORDER BY terms <#> '{{1:1}}/2'",
+]
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_pages_have_each_row_once(admin, layout):
+    clause, *bounds = LAYOUTS[layout]
+    columns = "id int PRIMARY KEY, tenant int, title text, body text, terms sparsevec(2), tokens vector(2)[]"
+    admin.execute(f"CREATE TABLE notes ({columns}) {clause}")
+    for part, bound in enumerate(bounds):
+        admin.execute(f"CREATE TABLE notes_{part} PARTITION OF notes FOR VALUES {bound}")
+    for column in ("title", "body"):
+        admin.execute(f"CREATE INDEX ON notes USING bm25 ({column}) WITH (text_config = 'simple')")
+    admin.execute("CREATE INDEX ON notes USING hnsw (terms sparsevec_ip_ops)")
+    admin.execute("CREATE INDEX ON notes USING hnsw (tokens vector_maxsim_ops)")
+    admin.execute("CREATE TABLE tenants AS SELECT n AS tenant, 'name' || n AS name FROM generate_series(0, 4) n")
+    insert = (
+        "INSERT INTO notes SELECT n * 37 % 61, n % 5, CASE WHEN n % 20 > 0 THEN 'title' END, "
+        "CASE WHEN n % 19 = 0 THEN 'rare' WHEN n % 5 <> 1 THEN 'word' END, "
+        "CASE WHEN n % 4 > 0 THEN '{2:1}/2'::sparsevec END, ARRAY['[0,1]']::vector[] FROM generate_series"
+    )
+    admin.execute(f"{insert}(1, 50) n")
+    admin.execute("VACUUM FULL notes")
+    admin.execute(f"{insert}(51, {ROWS}) n")
+
+    for uses_indexes in ("on", "off"):
+        with admin.transaction():
+            admin.execute(f"SET LOCAL enable_indexscan = {uses_indexes}")
+            for search in SEARCHES:
+                pages = [admin.execute(f"SELECT {search} LIMIT {PAGE} OFFSET {at}") for at in range(0, ROWS, PAGE)]
+                found = sorted(row[0] for page in pages for row in page)
+                assert found == list(range(1, ROWS + 1)), (search, uses_indexes)
