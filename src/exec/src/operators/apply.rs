@@ -4,7 +4,7 @@
 use crate::context::BATCH_ROWS;
 use crate::correlated::{Gives, several_rows};
 use crate::expressions::distances::is_distance;
-use crate::expressions::presence::with_presence;
+use crate::expressions::presence::{Values, with_presence};
 use crate::scan::filter::passes;
 use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
 use crate::simplify::has_count;
@@ -135,14 +135,17 @@ impl LateralApplyExec {
         }
     }
 
-    /// The operator with the presence of the long outer columns whose values are not needed above it. Returns `None` if it repeats none.
+    /// The operator with the presence of the long outer columns whose values are not needed above it. Returns `None` if neither
+    /// it nor such an operator below it repeats any.
     pub(crate) fn without_unread(&self, is_needed: &[bool]) -> Option<Self> {
         let is_long = |at: usize| {
             fixed_width(self.schema.field(at).data_type()).is_none_or(|bytes| bytes > VARYING_BYTES)
         };
         let outer = 0..self.outer.schema().fields().len();
         let unread: Vec<usize> = outer.filter(|at| !is_needed[*at] && is_long(*at)).collect();
-        if unread.is_empty() || !matches!(self.gives, Gives::Rows | Gives::RowsOrNulls) {
+        let repeats = matches!(self.gives, Gives::Rows | Gives::RowsOrNulls)
+            || self.outer.exists(|below| Ok(below.is::<Self>())).unwrap_or(false);
+        if unread.is_empty() || !repeats {
             return None;
         }
         let schema = with_presence(&self.schema, |at| unread.contains(&at));
@@ -152,6 +155,14 @@ impl LateralApplyExec {
             schema,
             ..self.clone()
         })
+    }
+
+    /// The outer columns whose values the operator reads or passes on.
+    pub(crate) fn needed_of_outer(&self) -> Values {
+        let mut values = Values::all(&self.outer.schema());
+        self.unread.iter().for_each(|at| values.0[*at] = false);
+        self.bindings.iter().chain(&self.when).for_each(|expr| values.add(expr));
+        values
     }
 
     /// The query that runs for each outer row.

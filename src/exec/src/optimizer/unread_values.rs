@@ -93,6 +93,8 @@ fn needed_of_inputs(plan: &Plan, needed: &Values) -> Option<Vec<Values>> {
     let mut values = Values::none(&plan.children().first()?.schema());
     if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
         return Some(needed_of_sides(join, needed));
+    } else if let Some(apply) = plan.downcast_ref::<LateralApplyExec>() {
+        values = apply.needed_of_outer();
     } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
         for (output, is_needed) in projection.expr().iter().zip(&needed.0) {
             values.add_unless_column(&output.expr, *is_needed);
