@@ -2,9 +2,10 @@
 //! rows give it. Its results are reused for equal values.
 
 use super::inner_rows::{Found, Known, PIECE_SHARE, in_pieces, joined, of_batched};
+use super::repeated_values::Repeats;
 use super::slots::{expression_with_values, with_values};
 use super::{ReusablePlan, Reuse, can_run_again};
-use crate::context::{row_store, running_statement};
+use crate::context::{BATCH_ROWS, row_store, running_statement, with_config};
 use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
 use crate::index_loop::{IndexLoop, SLICE_ROWS, Slices};
 use crate::memory::budget_of;
@@ -58,6 +59,8 @@ pub(crate) struct Template {
     inner: Arc<LogicalPlan>,
     /// The batched form of the query, which handles many outer rows in one run, if it has one.
     batched: Option<BatchedQuery>,
+    /// The values that the batched form copies.
+    repeats: Repeats,
     /// Names of the placeholders.
     names: Vec<String>,
     state: SessionState,
@@ -78,10 +81,15 @@ impl Template {
         if counts.iter().any(Expr::is_volatile) {
             counts.clear();
         }
+        let repeats = match &apply.batched {
+            Some(batched) => Repeats::of(&batched.plan, &apply.inner, &apply.names)?,
+            None => Repeats::default(),
+        };
         Ok(Template {
             is_volatile: is_volatile(&apply.inner),
             inner: apply.inner.clone(),
             batched: apply.batched.clone(),
+            repeats,
             names: apply.names.clone(),
             state,
             counts,
@@ -211,7 +219,7 @@ impl InnerRuns for Runs {
         if self.template.is_volatile {
             return Ok(None);
         }
-        if self.template.batched.is_some() {
+        if self.template.batched.is_some() && !self.template.repeats.are_costly(bindings, rows) {
             // It reads no table and has one partition: it pauses only if it makes many rows.
             let mut pieces = self.run_batched(bindings, rows).now_or_never().transpose()?.flatten();
             let mut next = || pieces.as_mut()?.next().now_or_never()?;
@@ -341,7 +349,8 @@ impl Runs {
     /// Runs the batched query for `rows` outer rows with these values. Returns `None` if the query must run for each row.
     /// Calls must not overlap.
     async fn run_batched(&self, values: &[ArrayRef], rows: usize) -> Result<Option<Pieces>> {
-        let is_worth_trying = !self.is_too_much_at_once.load(Ordering::Relaxed);
+        let is_worth_trying = !self.is_too_much_at_once.load(Ordering::Relaxed)
+            && !self.template.repeats.are_costly(values, rows);
         let Some(template) = self.template.batched.as_ref().filter(|_| is_worth_trying) else {
             return Ok(None);
         };
@@ -381,7 +390,13 @@ impl Runs {
 
     async fn stored(&self, plan: Arc<dyn ExecutionPlan>) -> Result<RowStore> {
         let mut store = row_store(&self.task, "the rows of a lateral join");
-        let mut rows = spill::execute(plan, self.task.clone())?;
+        // Long outer rows have made the statement's batches small, but the items of their lists need not be long.
+        let config = self.task.session_config();
+        let task = match config.batch_size() < BATCH_ROWS && !self.template.repeats.may_be_long {
+            true => with_config(&self.task, config.clone().with_batch_size(BATCH_ROWS)),
+            false => self.task.clone(),
+        };
+        let mut rows = spill::execute(plan, task)?;
         while let Some(batch) = rows.try_next().await? {
             check_interrupts().map_err(to_datafusion)?;
             store.push(batch).map_err(to_datafusion)?;

@@ -8,6 +8,7 @@ mod inner_rows;
 pub(crate) mod late_plans;
 mod missed_searches;
 pub(crate) mod pages;
+mod repeated_values;
 mod reusable;
 pub(crate) mod shared;
 mod slots;
