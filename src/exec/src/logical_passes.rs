@@ -7,6 +7,7 @@ mod indexed_conditions;
 mod input_sizes;
 mod large_in;
 pub(crate) mod late_columns;
+mod parts_of_values;
 mod passed_columns;
 mod shared_parts;
 mod vector_views;
@@ -101,7 +102,7 @@ pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<Logi
     Ok(changed.data)
 }
 
-/// Runs all rules, the rewrites that depend on the indexes and sizes of tables, and the one for vectors in joins.
+/// Runs all rules, the rewrites that depend on the indexes and sizes of tables, and those that spare copies of long values.
 fn with_all_rules(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
     let plan = large_in_as_joins(state, plan)?;
     let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
@@ -111,7 +112,8 @@ fn with_all_rules(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPla
     let plan = if plan.transformed { optimize(plan.data)? } else { plan.data };
     // The other rules must see the vectors themselves, to turn distances into searches.
     let pruning = state.optimizers().iter().find(|rule| rule.name() == "optimize_projections");
-    match (vector_views::through_joins(plan)?, pruning) {
+    let plan = vector_views::through_joins(plan)?.transform_data(parts_of_values::below_expansions)?;
+    match (plan, pruning) {
         (plan, Some(rule)) if plan.transformed => Ok(rule.rewrite(plan.data, state)?.data),
         (plan, _) => Ok(plan.data),
     }

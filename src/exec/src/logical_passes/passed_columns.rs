@@ -58,3 +58,16 @@ pub(super) fn over(node: LogicalPlan, inputs: Vec<LogicalPlan>) -> Result<Logica
 pub(super) fn columns(schema: &DFSchema) -> Vec<Expr> {
     schema.columns().into_iter().map(Expr::Column).collect()
 }
+
+/// A rewritten node without the columns that the original lacks.
+pub(super) fn with_columns_of(new: LogicalPlan, original: &LogicalPlan) -> Result<LogicalPlan> {
+    if new.schema().fields().len() == original.schema().fields().len() {
+        return Ok(new);
+    }
+    Ok(LogicalPlan::Projection(Projection::try_new(columns(original.schema()), Arc::new(new))?))
+}
+
+/// The column with a name that is unique among all tables.
+pub(super) fn named(schema: &DFSchema, name: &str) -> Result<Column> {
+    Ok(Column::from(schema.qualified_field_with_unqualified_name(name)?))
+}

@@ -12,9 +12,9 @@
 //!                                    Projection: vector_view(b.v) AS view_2
 //! ```
 
-use super::passed_columns::{among_inputs, columns, over, source};
+use super::passed_columns::{among_inputs, columns, named, over, source, with_columns_of};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, ExprSchema};
+use datafusion::common::{Column, ExprSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
@@ -200,16 +200,4 @@ fn meet_in_join(mut node: &LogicalPlan, columns: [&Column; 2]) -> bool {
         places = [left, right].map(|at| source(node, at));
     }
     false
-}
-
-/// A rewritten node without the columns that the original lacks.
-fn with_columns_of(new: LogicalPlan, original: &LogicalPlan) -> Result<LogicalPlan> {
-    if new.schema().fields().len() == original.schema().fields().len() {
-        return Ok(new);
-    }
-    Ok(LogicalPlan::Projection(Projection::try_new(columns(original.schema()), Arc::new(new))?))
-}
-
-fn named(schema: &DFSchema, name: &str) -> Result<Column> {
-    Ok(Column::from(schema.qualified_field_with_unqualified_name(name)?))
 }
