@@ -125,11 +125,9 @@ impl Snapshot {
             }
             let file = self.parts()[part].text_index(layout, query.index, query.scorer.terms())?;
             let search = |k, floor| file.search(&query.scorer, k, floor, allowed.as_filter());
-            let found = match &self.parts()[part] {
-                Part::Segment(sealed) if sealed.meta().grouped_by.is_some() => {
-                    with_all_ties(search, query.k, floor)
-                }
-                _ => search(query.k, floor),
+            let found = match self.parts()[part].is_in_id_order() {
+                true => search(query.k, floor),
+                false => with_all_ties(search, query.k, floor),
             };
             let found = file.check_read(found)?;
             match &self.parts()[part] {
@@ -153,8 +151,8 @@ impl Snapshot {
         Ok(SearchResult { hits, stats })
     }
 
-    /// Returns from each part the first `wanted` allowed rows that are not among the matches: first those with a text, then those
-    /// without.
+    /// Returns from each part the `wanted` allowed rows with the lowest ids that are not among the matches: first those with a
+    /// text, then those without.
     fn unmatched(&self, searched: &[Searched], matches: &[Hit], wanted: usize) -> Result<Vec<Hit>> {
         let mut hits = Vec::new();
         let mut matched: Vec<(u32, u32)> =
@@ -166,8 +164,10 @@ impl Snapshot {
             let left = |has_text: bool| {
                 (0..file.rows()).filter(is_left).filter(move |row| file.has_text(*row) == has_text)
             };
-            let rows = left(true).map(|row| (row, Some(0.0))).chain(left(false).map(|row| (row, None)));
-            hits.extend(self.text_hits(*part, rows.take(wanted))?);
+            let texts = self.parts()[*part].first_by_id(left(true), wanted)?;
+            let nulls = self.parts()[*part].first_by_id(left(false), wanted - texts.len())?;
+            let texts = texts.into_iter().map(|row| (row, Some(0.0)));
+            hits.extend(self.text_hits(*part, texts.chain(nulls.into_iter().map(|row| (row, None))))?);
             file.intact()?;
         }
         Ok(hits)
