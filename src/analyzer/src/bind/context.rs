@@ -78,8 +78,6 @@ pub struct Binder {
     pub reads: Arc<Reads>,
     /// Whether a subquery's column of bare NULLs or parameters takes its type from its use.
     pub(super) keeps_untyped_columns: bool,
-    /// Whether NULLIF has the type of its first argument where PostgreSQL converts it, as in released versions.
-    pub(super) keeps_nullif_types: bool,
     /// The privileges of the current role.
     pub(super) access: Arc<Access>,
     pub(super) viewpoint: Viewpoint,
@@ -258,7 +256,6 @@ impl Binder {
             extensions: Arc::default(),
             reads: Arc::default(),
             keeps_untyped_columns: false,
-            keeps_nullif_types: false,
         }
     }
 
@@ -273,7 +270,6 @@ impl Binder {
             shares_with_queries: false,
             intermediates: Vec::new(),
             keeps_untyped_columns: false,
-            keeps_nullif_types: false,
             ..self.clone()
         }
     }

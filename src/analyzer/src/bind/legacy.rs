@@ -15,8 +15,7 @@ use quiver_functions::numeric_function;
 use quiver_types::{holds_numerics, is_float, is_integer, is_number, is_text, without_modifier};
 
 impl Binder {
-    /// Runs `bind`. A subquery's column of bare NULLs or parameters is text; if that fails, its use gives it a type, and
-    /// NULLIF keeps the type of its first argument.
+    /// Runs `bind`. A subquery's column of bare NULLs or parameters is text; if that fails, its use gives it a type.
     pub fn or_with_untyped_columns<T>(&self, bind: impl Fn(&Binder) -> Result<T>) -> Result<T> {
         let declared = self.params.known();
         let error = match bind(self) {
@@ -30,7 +29,6 @@ impl Binder {
         self.params.reset(declared);
         let mut binder = self.clone();
         binder.keeps_untyped_columns = true;
-        binder.keeps_nullif_types = true;
         // A plan in which a parameter stands for a column serves only to find the parameter's type.
         let bound = bind(&binder)
             .and_then(|bound| if self.params.settle_deferred() { bind(&binder) } else { Ok(bound) });

@@ -15,8 +15,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF, lit};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{extreme, has_key, matching_arrays, nullif_by, numeric_function};
 use quiver_parser::{is_lost_in_choice, needs_label};
-use quiver_types::catalog::{Choice, chosen_operator, is_function};
-use quiver_types::oids::{type_of_oid, type_oid};
+use quiver_types::catalog::is_function;
 use quiver_types::{holds_numerics, is_integer, is_number, is_text, is_vector_like, without_modifier};
 use std::sync::Arc;
 
@@ -247,31 +246,12 @@ fn make_array(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Res
     })
 }
 
-/// Builds NULLIF. Its result has the type that the `=` operator takes at its left.
+/// Builds NULLIF: NULL if the arguments are equal, otherwise the first. DataFusion's own function loses rows of outer joins.
 fn nullif(args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
-    let Ok([mut value, mut other]) = <[Expr; 2]>::try_from(args) else {
+    let Ok([mut value, other]) = <[Expr; 2]>::try_from(args) else {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "NULLIF takes two arguments"));
     };
     nesting::check_nullif(&value)?;
-    if !comparable("=", &typing.of(&value)?, &typing.of(&other)?)
-        && let Some(converted) = typing.converted_operands("=", &value, &other)?
-    {
-        [value, other] = converted;
-    }
-    let (own, others) = (typing.of(&value)?, typing.of(&other)?);
-    let result = null_if_equal(value, other, typing)?;
-    let taken = match chosen_operator("=", &[type_oid(&own), type_oid(&others)]) {
-        Some(Choice::One(signature)) if signature.args[0] != type_oid(&own) => type_of_oid(signature.args[0]),
-        _ => None,
-    };
-    match taken.filter(|_| own != SqlType::Unknown && !typing.binder.keeps_nullif_types) {
-        Some(ty) => typing.cast(result, &ty),
-        None => Ok(result),
-    }
-}
-
-/// NULL if two values are equal, otherwise the first. DataFusion's own function loses rows of outer joins.
-fn null_if_equal(mut value: Expr, other: Expr, typing: &Typing<'_>) -> Result<Expr> {
     let (mut own, others) = (typing.of(&value)?, typing.of(&other)?);
     if matches!(others, SqlType::Numeric(_)) && (own == SqlType::Unknown || is_integer(&own)) {
         own = SqlType::Numeric(None);
@@ -286,8 +266,11 @@ fn null_if_equal(mut value: Expr, other: Expr, typing: &Typing<'_>) -> Result<Ex
     // A CASE would contain the value twice, but a volatile value must be computed only once.
     let is_volatile_query =
         |part: &Expr| subquery_of(part).is_some_and(|it| !quiver_exec::is_repeatable(&it.subquery));
-    if value.is_volatile() || contains(&value, is_volatile_query) {
-        const VALUE: &str = "$value";
+    if (value.is_volatile() || contains(&value, is_volatile_query))
+        // A user-defined cast has to stay in the plan, where the engine sees that it calls a routine.
+        && (comparable("=", &own, &others) || typing.converted_operands("=", &value, &other)?.is_none())
+    {
+        const VALUE: &str = "value";
         let (value, other) = with_varchar_arrays(value, other, typing)?;
         let ty = typing.of(&value)?;
         let stand_in = Placeholder::new_with_field(VALUE.to_owned(), Some(Arc::new(ty.field(VALUE, true))));

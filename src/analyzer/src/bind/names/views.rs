@@ -9,13 +9,6 @@ use datafusion::sql::sqlparser::ast;
 use quiver_base::{Error, Result, SqlType};
 use quiver_catalog::View;
 use quiver_parser::Statement;
-use quiver_types::oids::type_oid;
-
-/// The number of a view's columns whose recorded type differs from the type that its query gives them.
-fn retyped_columns(view: &View, rows: &AnalyzedQuery) -> usize {
-    let columns = view.columns.iter().zip(rows.plan.schema().fields());
-    columns.filter(|((_, ty), field)| type_oid(ty) != type_oid(&shown_type(field))).count()
-}
 
 impl Analyzer<'_> {
     /// The rows of a view's query, which sees nothing of the statement that uses it.
@@ -39,7 +32,8 @@ impl Analyzer<'_> {
         };
         let mut binder = self.binder.for_view(view);
         binder.extensions = parsed[0].extensions.clone();
-        let analyze = |binder: &Binder| -> Result<_> {
+        let rows;
+        (rows, self.qualifiers, self.passed_scans) = binder.or_with_untyped_columns(|binder| {
             let mut inside = Analyzer {
                 qualifiers: self.qualifiers.clone(),
                 next_locked: locked.clone(),
@@ -47,18 +41,7 @@ impl Analyzer<'_> {
                 ..Analyzer::new(binder)
             };
             Ok((inside.query(query, Untyped::AsText)?, inside.qualifiers, inside.passed_scans))
-        };
-        let mut analyzed = binder.or_with_untyped_columns(analyze)?;
-        // A view of a released version keeps the types that NULLIF had then, because other definitions rely on its columns.
-        let retyped = retyped_columns(view, &analyzed.0);
-        if retyped > 0 && view.sql.to_ascii_lowercase().contains("nullif") {
-            binder.keeps_nullif_types = true;
-            let released = binder.or_with_untyped_columns(analyze).ok();
-            analyzed =
-                released.filter(|(rows, ..)| retyped_columns(view, rows) < retyped).unwrap_or(analyzed);
-        }
-        let rows;
-        (rows, self.qualifiers, self.passed_scans) = analyzed;
+        })?;
         // In a view of a released version, `current_time` is a `time`.
         let is_time = |(at, (_, ty)): (usize, &(String, SqlType))| {
             let is_zoned = at < rows.names.len() && matches!(rows.type_at(at), SqlType::Timetz(_));
