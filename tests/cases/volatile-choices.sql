@@ -32,3 +32,6 @@ SELECT DISTINCT (SELECT drawn()) = (SELECT drawn()) FROM pairs;
 SELECT DISTINCT (SELECT drawn()) > 0, a + (SELECT drawn()) > 0 FROM pairs ORDER BY a + (SELECT drawn()) > 0;
 SELECT a + (SELECT drawn()) > 0, a + (SELECT drawn()) > 1 FROM pairs GROUP BY a + (SELECT drawn()) HAVING a + (SELECT drawn()) > 0;
 SELECT a + (SELECT nextval('s')) > 0, a + (SELECT nextval('s')) > 1 FROM pairs GROUP BY a + (SELECT nextval('s'));
+SELECT (SELECT drawn()) > 0, (SELECT drawn()) FROM pairs GROUP BY (SELECT drawn()) ORDER BY (SELECT drawn()) LIMIT 0;
+SELECT DISTINCT (SELECT drawn()) > 0, (SELECT drawn()) FROM pairs ORDER BY (SELECT drawn()) LIMIT 0;
+SELECT cardinality(array_agg(DISTINCT a + (SELECT drawn()) ORDER BY a + (SELECT drawn()))) FROM pairs;

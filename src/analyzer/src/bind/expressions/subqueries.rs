@@ -113,8 +113,10 @@ impl Analyzer<'_> {
         };
         let plan = self.only_column(query, rows)?;
         // Most user-defined functions are volatile only by default, so a query vector that one computes stays equal to its copies.
+        // In a search, so does any other value, because a cast or a model may turn it into the query vector.
         let is_vector = SqlType::of_field(plan.schema().field(0)).is_some_and(|ty| is_vector_like(ty.leaf()));
-        if is_vector && self.scope.clause == Clause::Where && self.binder.reads.calls.lock().len() > calls {
+        let has_call = self.binder.reads.calls.lock().len() > calls;
+        if has_call && self.scope.clause == Clause::Where && (is_vector || self.may_search()) {
             return Ok(subquery_forms::value(plan));
         }
         self.distinct_subquery(plan)

@@ -195,7 +195,7 @@ impl Analyzer<'_> {
     }
 
     /// Whether the query has a LIMIT and reads a table with a vector index.
-    fn may_search(&self) -> bool {
+    pub(in crate::bind) fn may_search(&self) -> bool {
         let has_index = |source: &Source| matches!(source, Source::Table(table) if table.indexes.iter().any(|index| index.is_vector()));
         self.scope.locked.has_limit && self.scope.relations.iter().any(|relation| has_index(&relation.source))
     }
