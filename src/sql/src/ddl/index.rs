@@ -285,7 +285,7 @@ async fn add(ctx: &mut StatementContext<'_>, found: &Arc<Table>, index: Index) -
         return done("CREATE INDEX");
     }
     if has_texts || is_vector {
-        check_rows(ctx, &table).await?;
+        check_rows(ctx, &table, &[id]).await?;
     }
     if unique {
         ctx.txn.check_unique(&table, id).await?;
@@ -299,15 +299,19 @@ pub(super) async fn check_key(ctx: &mut StatementContext<'_>, table: &Arc<Table>
         return ctx.txn.check_unique(table, id).await;
     };
     if index.texts().next().is_some() {
-        check_rows(ctx, table).await?;
+        check_rows(ctx, table, &[id]).await?;
     }
     Box::pin(verify_exclusion(ctx, table, index)).await
 }
 
-/// Checks that the expressions and conditions of indexes can be evaluated over the existing rows, as they must be for new rows.
-pub(super) async fn check_rows(ctx: &StatementContext<'_>, table: &Arc<Table>) -> Result<()> {
+/// Checks that the expressions and conditions of some indexes can be evaluated over the existing rows, as they must be for new rows.
+pub(super) async fn check_rows(
+    ctx: &StatementContext<'_>,
+    table: &Arc<Table>,
+    ids: &[IndexId],
+) -> Result<()> {
     let binder = Binder::of_newest(ctx);
-    let checks = RowChecks::new(&binder, table)?;
+    let checks = RowChecks::new(&binder, table)?.with_only_indexes(ids);
     if !checks.evaluates_indexes() {
         return Ok(());
     }

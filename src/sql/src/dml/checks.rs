@@ -13,7 +13,7 @@ use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType};
 use quiver_catalog::{ConstraintKind, Table};
 use quiver_cluster::{Parcel, RefusedRow, Txn};
 use quiver_exec::{IndexChecks, can_fail};
@@ -22,8 +22,8 @@ use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, CastStyle, from_datafusion, to_text_array};
 use std::sync::Arc;
 
-/// An index's predicate, if it has one, and its expressions.
-type IndexedRows = (Option<Arc<dyn PhysicalExpr>>, Vec<Arc<dyn PhysicalExpr>>);
+/// An index, its predicate if that has to be evaluated, and its expressions.
+type IndexedRows = (IndexId, Option<Arc<dyn PhysicalExpr>>, Vec<Arc<dyn PhysicalExpr>>);
 
 /// A table's row constraints, ready to evaluate.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl RowChecks {
                 None => None,
             };
             if condition.is_some() || !values.is_empty() {
-                indexed.push((condition, values));
+                indexed.push((index.id, condition, values));
             }
         }
         let (mut generated, mut embedded) = (Vec::new(), Vec::new());
@@ -127,6 +127,15 @@ impl RowChecks {
     /// Leaves out the check constraints that have other names. Old rows may violate those that are NOT VALID.
     pub(crate) fn with_only_checks(mut self, names: &[String]) -> RowChecks {
         self.checks.retain(|(name, _)| names.contains(name));
+        self
+    }
+
+    /// Leaves out the other indexes. Their conditions may fail on rows that an earlier release has accepted.
+    pub(crate) fn with_only_indexes(mut self, ids: &[IndexId]) -> RowChecks {
+        self.indexed.retain(|(id, ..)| ids.contains(id));
+        if !self.table.indexes.iter().any(|index| index.is_vector() && ids.contains(&index.id)) {
+            self.indexes = None;
+        }
         self
     }
 
@@ -312,7 +321,7 @@ impl RowChecks {
 
     /// Evaluates the conditions of indexes, and their expressions over the rows that they cover, to raise any errors.
     pub(crate) fn check_indexes(&self, batch: &RecordBatch) -> Result<()> {
-        for (condition, values) in &self.indexed {
+        for (_, condition, values) in &self.indexed {
             let rows = match condition {
                 None => batch.clone(),
                 Some(condition) => {

@@ -352,9 +352,10 @@ impl TableMaker {
             return Ok(());
         };
         crate::ddl::tables::validation::check_rows(ctx, &table, &not_null, &checks, false).await?;
-        let may_fail = |index: &Index| index.texts().next().is_some();
-        if table.indexes.iter().any(|index| before.index(index.id).is_none() && may_fail(index)) {
-            crate::ddl::index::check_rows(ctx, &table).await?;
+        let is_due = |index: &&Index| before.index(index.id).is_none() && index.texts().next().is_some();
+        let indexes: Vec<IndexId> = table.indexes.iter().filter(is_due).map(|index| index.id).collect();
+        if !indexes.is_empty() {
+            crate::ddl::index::check_rows(ctx, &table, &indexes).await?;
         }
         for key in keys {
             ctx.txn.check_unique(&table, key).await?;

@@ -460,8 +460,11 @@ pub(in crate::ddl) async fn rewrite(
     // The rows get new checksums, so their files are verified before and after they are read.
     let shards = before.shards.clone();
     ctx.cluster.maintenance().check_files(&shards).await?;
+    let is_affected = |index: &&Index| conversions.iter().any(|it| index.reads(it.column));
+    let indexes: Vec<_> = table.indexes.iter().filter(is_affected).map(|index| index.id).collect();
     // Constraints must still be valid for the new types, even if the table is empty.
-    let checks = RowChecks::new(&Binder::new(ctx, &[]), table)?.with_only_checks(&[]);
+    let checks =
+        RowChecks::new(&Binder::new(ctx, &[]), table)?.with_only_checks(&[]).with_only_indexes(&indexes);
     let binder = Binder::of_newest(ctx);
     let values = live_columns(table).into_iter().map(|column| {
         let conversion = conversions.iter().find(|conversion| conversion.column == column.id);
@@ -501,9 +504,7 @@ pub(in crate::ddl) async fn rewrite(
             batch = checks.completed_in_part(batch, &kept)?;
         }
         refuse_nulls(table, &batch)?;
-        if !conversions.is_empty() {
-            checks.check_indexes(&batch)?;
-        }
+        checks.check_indexes(&batch)?;
         let written = ctx.txn.insert(table, &batch, ConflictMode::Error).await;
         written.map_err(|error| not_unique(ctx, table, error))?;
     }

@@ -117,7 +117,7 @@ async fn check_rebuilt(ctx: &mut StatementContext<'_>, id: IndexId, cause: &str)
         return Ok(());
     };
     let index = &table.indexes[position];
-    let mut checked = crate::ddl::index::check_rows(ctx, table).await;
+    let mut checked = crate::ddl::index::check_rows(ctx, table, &[id]).await;
     if checked.is_ok() && index.refuses_conflicts() {
         checked = crate::ddl::index::check_key(ctx, table, id).await;
     }
