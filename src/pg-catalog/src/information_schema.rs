@@ -109,7 +109,9 @@ fn push_column(
     let yes_no = |it: bool| if it { "YES" } else { "NO" };
     let table = context.database.table_named(schema, relation);
     let generated = column.generated.as_ref().zip(table);
-    let generated = generated.map(|(sql, table)| expression_text(table, sql, false));
+    let generated = generated.map(|(sql, table)| {
+        expression_text(table, &crate::deparse::visible::expression(context, sql), false)
+    });
     let domain = column.domain.and_then(|domain| context.database.domains.get(&domain));
     let sequence = column.identity.and_then(|it| context.database.sequences.get(&it.sequence));
     rows.push_all(

@@ -133,7 +133,8 @@ pub(crate) fn answer(context: &CatalogContext, name: &str, args: Arguments<'_>) 
         "pg_get_functiondef" if routine.aggregate.is_none() => definition(context, routine),
         "pg_get_function_sqlbody" => standard_body(context, routine, true)?,
         "pg_get_function_arg_default" => {
-            routine.parameters.get(usize::try_from(int(args, 1)? - 1).ok()?)?.default.clone()?
+            let parameter = routine.parameters.get(usize::try_from(int(args, 1)? - 1).ok()?)?;
+            crate::deparse::qualified::text_or(context, None, parameter.default.as_ref()?, str::to_owned)
         }
         _ => return None,
     };

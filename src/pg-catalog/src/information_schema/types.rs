@@ -85,7 +85,8 @@ pub(crate) fn domain_constraints(context: &CatalogContext, rows: &mut Rows<'_>) 
 pub(super) fn domain_checks(context: &CatalogContext, rows: &mut Rows<'_>) {
     for it in owned_domains(context) {
         for check in &it.checks {
-            let condition = condition_of_value(&check.sql, &it.base, false);
+            let sql = crate::deparse::visible::expression(context, &check.sql);
+            let condition = condition_of_value(&sql, &it.base, false);
             let validity = if check.is_unvalidated { " NOT VALID" } else { "" };
             rows.push([
                 ("constraint_catalog", context.database.name.as_str().into()),

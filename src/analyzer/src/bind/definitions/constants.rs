@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::SqlType;
 use quiver_catalog::Database;
-use quiver_parser::parse_expression;
+use quiver_parser::{parse_expression, sql_type};
 use quiver_pg_catalog::dependencies::Site;
 use quiver_types::calendar::{DAY_US, Zone};
 use quiver_types::decode::{DateOrder, InputStyle};
@@ -96,7 +96,9 @@ pub(super) fn with_casts(
     let Ok(Expr::Cast { data_type, .. }) = parse_expression(&format!("NULL::{name}")) else { return None };
     let mut tree = definition.1.tree.clone();
     let _ = visit_expressions_mut(&mut tree, |expr| {
-        if let Expr::Cast { expr, .. } = expr
+        // The oids of an array are printed as names only under a cast to the built-in type, and not under one to a domain.
+        if let Expr::Cast { expr, data_type: written, .. } = expr
+            && (!lists_objects(ty) || sql_type(written).is_ok())
             && let Expr::Value(value) = crate::bind::expressions::bare(expr)
         {
             places.remove(&value.span);
