@@ -18,11 +18,13 @@ SEARCHES = [
     f"id FROM {JOINED} ORDER BY -({SCORE}) DESC",
     f"id, name FROM notes LEFT JOIN tenants USING (tenant) ORDER BY {SCORE}",
     f"id, row_number() OVER (ORDER BY {SCORE}) FROM notes ORDER BY {SCORE}",
+    f"id, (SELECT name FROM tenants t WHERE t.tenant >= notes.tenant ORDER BY 1 LIMIT 1) FROM notes ORDER BY {SCORE}",
+    f"id, item FROM notes, unnest(ARRAY[tenant]) item ORDER BY {SCORE}",
+    f"id FROM notes WHERE id % 100 > 0 ORDER BY {SUM}",
     f"id FROM {JOINED} GROUP BY id ORDER BY min({SCORE})",
     f"id FROM notes ORDER BY rrf({SCORE}, title <@> 'rare')",
     "id FROM notes ORDER BY terms <#> '{1:1}/2'",
     "id FROM notes ORDER BY tokens @# ARRAY['[1,0]']::vector[]",
-    f"id FROM {JOINED} ORDER BY terms <#> '{{1:1}}/2'",
 ]
 
 

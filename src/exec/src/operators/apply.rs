@@ -157,6 +157,12 @@ impl LateralApplyExec {
         })
     }
 
+    /// The operator over outer rows that have further columns at their end. `schema` must include these.
+    pub(crate) fn over_wider(&self, outer: Arc<dyn ExecutionPlan>, schema: SchemaRef) -> Self {
+        let (properties, metrics) = (properties(&outer, &schema), ExecutionPlanMetricsSet::new());
+        LateralApplyExec { outer, schema, properties, metrics, ..self.clone() }
+    }
+
     /// The outer columns whose values the operator reads or passes on.
     pub(crate) fn needed_of_outer(&self) -> Values {
         let mut values = Values::all(&self.outer.schema());

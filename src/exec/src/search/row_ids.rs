@@ -14,21 +14,21 @@
 use super::pattern::{NearestOrder, Pipeline};
 use crate::bm25::Score;
 use crate::expressions::columns::{Output, outputs_of, same};
+use crate::operators::apply::LateralApplyExec;
 use crate::operators::rounds::Step;
 use crate::plan_nodes::{Expression, Plan, windows_of};
 use crate::scan::CollectionScanExec;
 use crate::scan::table::{ROW_COLUMN, SHARD_COLUMN};
-use arrow::datatypes::Schema;
+use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalSortExpr, ScalarFunctionExpr};
-use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::unnest::UnnestExec;
 use std::sync::Arc;
 
 /// A plan with the rows of a sort, in which it and its repetitions below break ties by row id. Returns `None` unless the only key
@@ -92,7 +92,7 @@ fn with_ids(plan: &Plan, key: &Expression) -> Result<Option<Plan>> {
     let (mut outputs, input) = match plan.downcast_ref::<ProjectionExec>() {
         Some(projection) => (outputs_of(projection), input),
         None => {
-            let widened = step.over(input)?;
+            let widened = over_ids(&step, input)?;
             if step.side == 1 || at == width {
                 return Ok(Some(widened));
             }
@@ -100,11 +100,29 @@ fn with_ids(plan: &Plan, key: &Expression) -> Result<Option<Plan>> {
             (columns(&widened.schema(), (0..at).chain(at + 2..width + 2)), widened)
         }
     };
-    let (below, mut fields) = (input.schema(), schema.fields().to_vec());
-    outputs.extend(columns(&below, at..at + 2));
-    fields.extend_from_slice(&below.fields()[at..at + 2]);
-    let schema = Schema::new_with_metadata(fields, schema.metadata().clone());
+    outputs.extend(columns(&input.schema(), at..at + 2));
+    let schema = with_id_fields(&schema, width, &input.schema(), at);
     Ok(Some(Arc::new(ProjectionExec::try_new_with_schema_metadata(outputs, input, &schema)?)))
+}
+
+/// The operator of a step over an input that ends with the ids. Most operators derive their new schema themselves.
+fn over_ids(step: &Step<'_>, input: Plan) -> Result<Plan> {
+    let (below, at) = (input.schema(), step.input().schema().fields().len());
+    let schema = || with_id_fields(&step.plan.schema(), at, &below, at);
+    if let Some(apply) = step.plan.downcast_ref::<LateralApplyExec>() {
+        Ok(Arc::new(apply.over_wider(input, schema())))
+    } else if let Some(unnest) = step.plan.downcast_ref::<UnnestExec>() {
+        let (lists, options) = (unnest.list_column_indices().to_vec(), unnest.options().clone());
+        Ok(Arc::new(UnnestExec::new(input, lists, Vec::new(), schema(), options)?))
+    } else {
+        step.over(input)
+    }
+}
+
+/// Inserts the fields of the ids, which begin at `from` in the schema `below`, at the position `to`.
+fn with_id_fields(schema: &Schema, to: usize, below: &Schema, from: usize) -> SchemaRef {
+    let fields = [&schema.fields()[..to], &below.fields()[from..from + 2], &schema.fields()[to..]].concat();
+    Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()))
 }
 
 /// The step through an operator that can pass on further columns of its input.
@@ -115,12 +133,7 @@ fn step_for_ids<'a>(plan: &'a Plan, key: &Expression) -> Result<Option<Step<'a>>
         let reads_input = collect_columns(key).iter().all(|it| it.index() < width);
         return Ok(reads_input.then_some(Step { plan, side: 0, keys, keeps_rows: true }));
     }
-    let is_join = plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>();
-    if is_join || plan.is::<ProjectionExec>() || plan.is::<FilterExec>() {
-        Step::of(plan, &keys)
-    } else {
-        Ok(None)
-    }
+    Step::of(plan, &keys)
 }
 
 fn columns(schema: &Schema, positions: impl Iterator<Item = usize>) -> Vec<Output> {

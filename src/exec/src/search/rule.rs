@@ -107,9 +107,13 @@ fn searched(plan: Plan, demand: Demand, above: Option<&RepeatedSorts>) -> Result
     // A repetition of a sort above must break ties as that sort does.
     if is_top_k
         && !is_known
-        && let Some(plan) = with_ties_by_row_id(&plan)?
+        && let Some(by_id) = with_ties_by_row_id(&plan)?
     {
-        return Ok(Transformed::yes(searched(plan, demand, above)?.data));
+        let by_id = searched(by_id, demand, above)?.data;
+        // Without a search, the ids would only keep query nodes from sharing the scan.
+        if by_id.exists(|node| Ok(node.is::<SearchExec>()))? {
+            return Ok(Transformed::yes(by_id));
+        }
     }
     let own = if is_known { None } else { RepeatedSorts::starting_at(&plan)? };
     let (sorts, below) = (own.as_ref().or(above), demand.below(&plan));
@@ -139,15 +143,14 @@ fn first_rows(input: &Plan, key: &PhysicalSortExpr, wanted: Wanted) -> Result<Op
 /// As [`first_rows`], for a sort that stays above the plan, unless that is a single search and the sort is not repeated. Such a sort
 /// decides among equal distances by other columns than a search does, so all pages must give it the same rows of a group of duplicates.
 fn first_rows_of_sort(
-    sort: &SortExec,
+    input: &Plan,
     key: &PhysicalSortExpr,
     wanted: Wanted,
     is_repeated: bool,
 ) -> Result<Option<Plan>> {
-    match first_rows(sort.input(), key, wanted)? {
+    match first_rows(input, key, wanted)? {
         Some(plan) if !wanted.ties && (is_repeated || !plan.is::<SearchExec>()) => {
-            let unranked_rows_tie = !breaks_ties_by_row_id(sort);
-            first_rows(sort.input(), key, Wanted { ties: true, unranked_rows_tie, ..wanted })
+            first_rows(input, key, Wanted { ties: true, unranked_rows_tie: false, ..wanted })
         }
         plan => Ok(plan),
     }
@@ -177,7 +180,7 @@ fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<
     };
     let is_repeated = !shared.is_empty();
     let input = match pulled {
-        None => first_rows_of_sort(sort, first, wanted, is_repeated)?,
+        None => first_rows_of_sort(sort.input(), first, wanted, is_repeated)?,
         pulled => pulled,
     };
     let input = match input {

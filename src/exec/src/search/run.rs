@@ -347,7 +347,7 @@ impl Execution<'_> {
         Ok(hits)
     }
 
-    /// The first rows by shard and row id that pass a predicate, each with the same distance.
+    /// The first rows by shard and row id that pass a predicate, each with the same distance. `count` must not be 0.
     pub(super) fn first_by_id(
         &self,
         predicate: for<'a> fn(&'a ShardGroup<'_>) -> Option<&'a Arc<Predicate>>,
@@ -356,30 +356,34 @@ impl Execution<'_> {
     ) -> Result<Hits> {
         let mut hits = Hits::default();
         for group in self.groups {
+            let last = (hits.len() == count).then(|| hits.identity(count - 1).0);
+            if last.is_some_and(|last| group.view.shards.iter().all(|(shard, _)| *shard > last)) {
+                continue;
+            }
             self.statement.count_scan(&group.source.table, None);
             let filter = predicate(group).map(|it| it.prepare(self.statement)).transpose()?;
             let mut own = Vec::new();
             for (shard, (snapshot, layout)) in group.view.snapshots().enumerate() {
-                self.statement.check_cancel()?;
-                let found = snapshot.first_by_id(layout, filter.as_deref(), count - own.len())?;
+                let check_cancel = || self.statement.check_cancel();
+                let found = snapshot.first_by_id(layout, filter.clone(), count - own.len(), &check_cancel)?;
                 own.extend(found.into_iter().map(|hit| ShardHit { shard, hit: Hit { distance, ..hit } }));
                 if own.len() == count {
                     break;
                 }
             }
             hits.extend(&group.source, &group.view, own);
+            hits.keep_first(count, false);
         }
-        hits.keep_first(count, false);
         Ok(hits)
     }
 
-    /// Rows that pass a predicate, up to the number that the search wants. They are any rows, unless a sort orders them by row id.
+    /// Rows that pass a predicate, up to the number that the search wants. A sort above a text search may order them by row id.
     fn any_rows(
         &self,
         predicate: for<'a> fn(&'a ShardGroup<'_>) -> Option<&'a Arc<Predicate>>,
     ) -> Result<RecordBatch> {
         let wanted = self.search.wanted;
-        if !wanted.unranked_rows_tie {
+        if !wanted.unranked_rows_tie && !matches!(self.search.ranking, Ranking::Vectors(_)) {
             let hits = self.first_by_id(predicate, wanted.k, None)?;
             return hits.fetch(&self.search.source, 0..hits.len(), self.outputs.fetched());
         }

@@ -68,7 +68,14 @@ impl Sequence {
     }
 
     fn has(&self, wanted: Wanted) -> bool {
-        self.hits.len() >= wanted.k && (!wanted.ties || self.count(wanted) < self.hits.len())
+        self.hits.len() >= wanted.k && (!self.wants_ties(wanted) || self.count(wanted) < self.hits.len())
+    }
+
+    /// Whether the rows that tie with the k-th are wanted. A distance that is NULL or NaN gives a row no rank.
+    fn wants_ties(&self, wanted: Wanted) -> bool {
+        let is_ranked =
+            |at: usize| at >= self.hits.len() || self.hits.distance(at).is_some_and(|it| !it.is_nan());
+        wanted.ties && (wanted.unranked_rows_tie || is_ranked(wanted.k.saturating_sub(1)))
     }
 
     /// Runs the next stage.
@@ -138,7 +145,11 @@ impl Sequence {
 
     /// The number of wanted rows that the sequence has.
     pub(super) fn count(&self, wanted: Wanted) -> usize {
-        if wanted.ties { self.hits.count_with_ties(wanted.k) } else { wanted.k.min(self.hits.len()) }
+        if self.wants_ties(wanted) {
+            self.hits.count_with_ties(wanted.k)
+        } else {
+            wanted.k.min(self.hits.len())
+        }
     }
 
     /// Sorts the rows of the wanted page. Only rows that were found too late are out of order.

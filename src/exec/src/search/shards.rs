@@ -127,8 +127,8 @@ pub(crate) struct Wanted {
     pub(crate) k: usize,
     /// Whether to include all rows that tie with the k-th.
     pub(crate) ties: bool,
-    /// Whether that includes the rows with a score of zero or without a distance, which may be the whole table. Only a sort
-    /// that breaks ties by shard and row id can do without them.
+    /// Whether that includes the rows with a score of zero or without a distance, which may be the whole table. Without them,
+    /// the pages among these rows are disjoint only if the sort above breaks ties by shard and row id.
     pub(crate) unranked_rows_tie: bool,
     /// The statement's LIMIT without its OFFSET.
     pub(crate) page: usize,

@@ -151,14 +151,19 @@ impl Snapshot {
         Ok(SearchResult { hits, stats })
     }
 
-    /// Returns from each part the `wanted` allowed rows with the lowest ids that are not among the matches: first those with a
-    /// text, then those without.
+    /// Returns the `wanted` allowed rows with the lowest ids that are not among the matches: first those with a text, then those
+    /// without. `wanted` must not be 0.
     fn unmatched(&self, searched: &[Searched], matches: &[Hit], wanted: usize) -> Result<Vec<Hit>> {
-        let mut hits = Vec::new();
+        let mut hits: Vec<Hit> = Vec::new();
         let mut matched: Vec<(u32, u32)> =
             matches.iter().map(|hit| (hit.locator.part, hit.locator.row)).collect();
         matched.sort_unstable();
         for Searched { part, file, allowed } in searched {
+            if let Some(last) = hits.get(wanted - 1).filter(|last| last.distance.is_some())
+                && self.parts()[*part].has_only_ids_above(last.row_id, 0)?
+            {
+                continue;
+            }
             let is_left =
                 |row: &u32| allowed.contains(*row) && matched.binary_search(&(*part as u32, *row)).is_err();
             let left = |has_text: bool| {
@@ -169,6 +174,10 @@ impl Snapshot {
             let texts = texts.into_iter().map(|row| (row, Some(0.0)));
             hits.extend(self.text_hits(*part, texts.chain(nulls.into_iter().map(|row| (row, None))))?);
             file.intact()?;
+            if hits.len() >= wanted {
+                hits.select_nth_unstable_by(wanted - 1, compare_hits);
+                hits.truncate(wanted);
+            }
         }
         Ok(hits)
     }
