@@ -22,5 +22,6 @@ SELECT id, (SELECT count(*) FROM unnest(numbers) n WHERE n * 2 <= cardinality(nu
 SELECT id, ARRAY(SELECT n FROM unnest(numbers) n WHERE numbers[n + 59997] > 0) FROM computed WHERE id <> 2 ORDER BY id;
 -- A function that can fail is not called for a row without items.
 SELECT DISTINCT 60000 / cardinality(numbers) FROM computed, unnest(numbers);
+SELECT left(x::numeric(2, 1)::text, 2) FROM (VALUES (1.5, '{1}'::int[]), (100.25, '{}')) v (x, a), unnest(a);
 -- A second lateral join does not need the source of the first.
 SELECT sum(n + m) FROM docs, jsonb_array_elements(items) WITH ORDINALITY e (item, n), generate_series(id, id + 1) m;

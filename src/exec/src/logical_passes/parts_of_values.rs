@@ -10,7 +10,7 @@
 
 use super::passed_columns::{among_inputs, columns, named, over, source, with_columns_of};
 use crate::correlated::{Gives, applied};
-use crate::short_circuit::{Failure, failure};
+use crate::short_circuit::{Failure, failure, is_barrier};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, JoinType};
 use datafusion::error::Result;
@@ -71,7 +71,9 @@ fn accessed_column(expr: &Expr, schema: &DFSchema) -> Option<Column> {
     let is_other = |part: &Expr| {
         Ok(match part {
             Expr::Column(_) | Expr::Literal(..) | Expr::Placeholder(_) | Expr::Cast(_) => false,
-            Expr::ScalarFunction(call) if [LABEL, "cast"].contains(&call.func.name()) => false,
+            Expr::ScalarFunction(call) if call.func.name() == LABEL => false,
+            // A cast of the value may be slow, as that of a vector to text is, or may exceed a type's precision.
+            Expr::ScalarFunction(call) if call.func.name() == "cast" => part.any_column_refs(),
             _ => !is_accessor(part),
         })
     };
@@ -125,7 +127,7 @@ fn with_part(plan: &LogicalPlan, at: usize, part: &Expr, name: &str) -> Result<O
     let input = &inputs[side];
     let wider = match with_part(input, at, part, name)? {
         Some(wider) => wider,
-        None if expands(plan) => {
+        None if expands(plan) && is_cheap_below(plan, at, part) => {
             let whole = Column::from(input.schema().qualified_field(at));
             let part = part.clone().transform_up(|expr| match expr {
                 Expr::Column(_) => Ok(Transformed::yes(Expr::Column(whole.clone()))),
@@ -145,6 +147,19 @@ fn with_part(plan: &LogicalPlan, at: usize, part: &Expr, name: &str) -> Result<O
     over(plan, inputs).map(Some)
 }
 
+/// Whether a part of the input column at a position adds little to the time of an expansion, even if a filter rejects nearly all items.
+/// A look-up in a document has to parse it, which is cheap only beside a lateral query that reads the same document.
+fn is_cheap_below(expansion: &LogicalPlan, at: usize, part: &Expr) -> bool {
+    let Some(apply) = applied(expansion) else { return true };
+    let parses = |expr: &Expr| {
+        Ok(matches!(expr, Expr::ScalarFunction(call)
+            if call.func.name().starts_with("json") && call.func.name() != "jsonb_typeof"))
+    };
+    let mut read = apply.bindings.iter().filter_map(Expr::try_as_col);
+    read.any(|column| apply.outer.schema().maybe_index_of_column(column) == Some(at))
+        || !part.exists(parses).unwrap_or(true)
+}
+
 /// Like [`source`], but also through expansions and sorts, and not from a side that a join pads with NULLs.
 fn unchanged_source(plan: &LogicalPlan, at: usize) -> Option<(usize, usize)> {
     match plan {
@@ -157,6 +172,12 @@ fn unchanged_source(plan: &LogicalPlan, at: usize) -> Option<(usize, usize)> {
             if is_list { None } else { among_inputs(plan, &column) }
         }
         LogicalPlan::Sort(_) => Some((0, at)),
+        // Not all accessors are leakproof.
+        LogicalPlan::SubqueryAlias(alias) if is_barrier(alias) => None,
+        // Such an alias may give the column another SQL type than it has below.
+        LogicalPlan::Projection(list) if matches!(&list.expr[at], Expr::Alias(it) if it.metadata.is_some()) => {
+            None
+        }
         _ => match applied(plan) {
             Some(apply) => (at < apply.outer.schema().fields().len()).then_some((0, at)),
             None => source(plan, at),

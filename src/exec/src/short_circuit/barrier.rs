@@ -89,7 +89,8 @@ pub(crate) fn has_fence(condition: &Arc<dyn PhysicalExpr>) -> bool {
         || condition.children().into_iter().any(has_fence)
 }
 
-fn is_barrier(alias: &SubqueryAlias) -> bool {
+/// Whether an alias is a security barrier.
+pub(crate) fn is_barrier(alias: &SubqueryAlias) -> bool {
     alias.alias.schema() == Some(BARRIER_SCHEMA)
 }
 

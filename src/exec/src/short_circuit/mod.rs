@@ -26,7 +26,7 @@ mod projection;
 mod pushdown;
 
 pub(crate) use aggregate_filters::FiltersBeforeArguments;
-pub(crate) use barrier::{BelowFences, fence_function, has_fence, is_policy_mark, with_fences};
+pub(crate) use barrier::{BelowFences, fence_function, has_fence, is_barrier, is_policy_mark, with_fences};
 pub use barrier::{behind_barrier, with_policy};
 pub use failure::can_fail;
 pub(crate) use failure::{
