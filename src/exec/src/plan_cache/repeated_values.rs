@@ -31,29 +31,35 @@ impl Repeats {
     pub(super) fn of(for_many: &LogicalPlan, for_one: &LogicalPlan, names: &[String]) -> Result<Repeats> {
         let position = |name: &String| names.iter().position(|it| it == name);
         let mut repeats = Repeats::default();
+        let has_join = for_one.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
         for_many.apply(|node| {
             match node {
                 LogicalPlan::Unnest(unnest) => {
                     let is_list = |name: &&String| unnest.exec_columns.iter().any(|it| it.name == **name);
-                    for name in long_columns(&unnest.schema).filter(|name| !is_list(name)) {
-                        repeats.may_be_long = true;
-                        repeats.copied.extend(position(name));
-                    }
+                    let mut is_constant = false;
                     if let LogicalPlan::Projection(below) = unnest.input.as_ref() {
                         let lists = unnest.list_type_columns.iter().filter_map(|(at, _)| below.expr.get(*at));
-                        let read = lists.flat_map(|list| list.column_refs());
-                        repeats.expanded.extend(read.filter_map(|column| position(&column.name)));
+                        let read: Vec<_> = lists.flat_map(|list| list.column_refs()).collect();
+                        is_constant = read.is_empty();
+                        repeats.expanded.extend(read.iter().filter_map(|column| position(&column.name)));
+                    }
+                    for name in long_columns(&unnest.schema).filter(|name| !is_list(name)) {
+                        repeats.may_be_long = true;
+                        // The number of copies for a constant list does not grow with the value.
+                        repeats.copied.extend(position(name).filter(|_| !is_constant));
                     }
                 }
                 LogicalPlan::Join(join) => {
-                    repeats.may_be_long |= long_columns(&join.schema).any(|name| names.contains(name));
+                    // The query's own joins repeat items too. The others attach one result to each outer row.
+                    repeats.may_be_long |=
+                        long_columns(&join.schema).any(|name| has_join || names.contains(name));
                 }
                 _ => {}
             }
             Ok(TreeNodeRecursion::Continue)
         })?;
         // A join may return its pairs in another order than the batched query does.
-        if for_one.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))? {
+        if has_join {
             repeats.copied.clear();
         }
         Ok(repeats)
