@@ -179,17 +179,22 @@ def test_a_later_backup_deletes_what_a_crash_has_left(tmp_path: pathlib.Path) ->
         db.execute("CREATE TABLE dropped AS SELECT 1 AS n")
         db.execute("VACUUM dropped")
         # A crash leaves everything but the manifest.
-        crashed = back_up()
+        crashed, running = back_up(), back_up()
         (crashed / "backup").unlink()
-        crashed = crashed.rename(crashed.with_name("20200101T000000000Z"))
-        db.execute("DROP TABLE dropped")
-        running = back_up()
         (running / "backup").unlink()
+        crashed = crashed.rename(crashed.with_name("20200101T000000000Z"))
+        (extra,) = segments() - needed
+        (original,) = (tmp_path / "data").glob(f"**/{extra.name}")
+        db.execute("DROP TABLE dropped")
+        waiting.until("the shard is dropped", lambda: not original.exists())
         back_up()
-        assert crashed.exists() and segments() > needed, "a running backup may still rely on the objects"
+        assert crashed.exists() and extra.exists(), "no later backup is old enough"
         shutil.copytree(finished, finished.with_name("20200102T000000000Z"))
         back_up()
-        assert not crashed.exists() and running.exists() and segments() == needed
+        assert not crashed.exists() and running.exists() and extra.exists(), "a running backup needs the object"
+        running.rename(crashed)
+        back_up()
+        assert not crashed.exists() and not extra.exists() and segments() >= needed
     done = restore(place, tmp_path / "restored", "--backup", finished.name)
     assert done.returncode == 0, done.stderr
 

@@ -3,11 +3,11 @@
 //! A destination does not show whether the writer of an unfinished backup is alive, and a deposed leader may still be copying.
 //! Every backup therefore has a deadline, and its files are deleted only well after that.
 
-use super::place::{BackupStore, time_of_id};
+use super::place::{Backup, BackupStore, time_of_id};
 use crate::data::objects_of_state;
 use quiver_base::{Error, GroupId, Result, SqlState};
 use quiver_raft::EncodedGroup;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 const DAY: u64 = 24 * 3600;
@@ -26,6 +26,18 @@ pub(super) fn check_deadline(elapsed: Duration) -> Result<()> {
         .with_hint("Start the backup again. It reuses the objects that were copied."))
 }
 
+/// Fails if the states of a backup that is about to finish are gone. A clock that is far ahead makes a running backup look
+/// abandoned, and its objects are deleted only after its states. Blocks.
+pub(super) fn check_states(store: &BackupStore, backup: &Backup) -> Result<()> {
+    let paths = store.paths_of_backup(&backup.id)?;
+    if backup.groups.iter().all(|(.., file)| paths.contains(&file.path)) {
+        return Ok(());
+    }
+    let message = format!("the files of backup \"{}\" were deleted while it was running", backup.id);
+    Err(Error::new(SqlState::UNDEFINED_FILE, message)
+        .with_hint("Check the clocks of the nodes, and start the backup again."))
+}
+
 /// Deletes the unfinished backups that precede a finished one which is older than any running backup. A running backup may rely
 /// on their objects, but only on those that were still in use at the time of the finished backup, whose manifest thus names them.
 /// `now` is in microseconds since 1970. Blocks.
@@ -37,22 +49,31 @@ pub(super) fn delete_abandoned(store: &BackupStore, now: u64) -> Result<()> {
     if files.is_empty() {
         return Ok(());
     }
-    // An archived log needs objects that no manifest names. Only retention can tell which of them may go.
-    if store.chains()?.is_empty() {
-        // The objects go first, because only the states of the groups name them.
-        store.objects.delete_all(&unneeded_objects(store, &files, &finished)?)?;
+    let ids: BTreeSet<&String> = files.iter().map(|(id, _)| id).collect();
+    for id in &ids {
+        // A listing may have missed the manifest.
+        if store.has(id)? {
+            return Ok(());
+        }
     }
-    files.dedup_by(|a, b| a.0 == b.0);
-    files.iter().try_for_each(|(id, _)| store.delete_unfinished(id))
+    // An archived log needs objects that no manifest names. Only retention can tell which of them may go.
+    let mut paths = if store.chains()?.is_empty() { named_objects(store, &files)? } else { HashSet::new() };
+    // The states go first, so that a writer which is alive after all fails before it writes a manifest.
+    ids.iter().try_for_each(|id| store.delete_unfinished(id))?;
+    if paths.is_empty() {
+        return Ok(());
+    }
+    let (finished_since, unfinished) = store.finished_and_unfinished()?;
+    for id in finished.iter().chain(&finished_since).collect::<BTreeSet<_>>() {
+        store.backup(id)?.objects.iter().for_each(|object| _ = paths.remove(&object.path));
+    }
+    let in_use = named_objects(store, &unfinished)?;
+    store.objects.delete_all(&paths.difference(&in_use).cloned().collect::<Vec<_>>())
 }
 
-/// The objects that the files of unfinished backups name, and that no finished backup needs.
-fn unneeded_objects(
-    store: &BackupStore,
-    files: &[(String, String)],
-    finished: &[String],
-) -> Result<Vec<String>> {
-    let mut paths: HashSet<String> = HashSet::new();
+/// The objects that the files of unfinished backups name.
+fn named_objects(store: &BackupStore, files: &[(String, String)]) -> Result<HashSet<String>> {
+    let mut paths = HashSet::new();
     for (id, name) in files {
         let group = name.strip_prefix("group-").and_then(|number| number.parse().ok()).map(GroupId);
         if group.is_some_and(|group| group != GroupId::META) {
@@ -60,8 +81,5 @@ fn unneeded_objects(
             paths.extend(objects_of_state(state.state())?.into_iter().map(|object| object.path));
         }
     }
-    for id in finished {
-        store.backup(id)?.objects.iter().for_each(|object| _ = paths.remove(&object.path));
-    }
-    Ok(paths.into_iter().collect())
+    Ok(paths)
 }

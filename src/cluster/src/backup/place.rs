@@ -230,12 +230,17 @@ impl BackupStore {
         self.root.delete_all(&others)
     }
 
-    /// Deletes the files of a backup that has no manifest and will get none. Its objects stay for the next backup.
-    pub(super) fn delete_unfinished(&self, id: &str) -> Result<()> {
+    /// The paths of one backup's files.
+    pub(super) fn paths_of_backup(&self, id: &str) -> Result<Vec<String>> {
         let directory = format!("{}/backups/{id}/", self.cluster);
         let listed = self.root.list(directory.trim_end_matches('/'))?.into_iter().map(|object| object.path);
-        let paths: Vec<String> = listed.filter(|path| path.starts_with(&directory)).collect();
-        match paths.contains(&format!("{directory}{HEAD}")) {
+        Ok(listed.filter(|path| path.starts_with(&directory)).collect())
+    }
+
+    /// Deletes the files of a backup that has no manifest and will get none. Its objects stay for the next backup.
+    pub(super) fn delete_unfinished(&self, id: &str) -> Result<()> {
+        let paths = self.paths_of_backup(id)?;
+        match paths.contains(&format!("{}/backups/{id}/{HEAD}", self.cluster)) {
             true => Ok(()),
             false => self.root.delete_all(&paths),
         }

@@ -1,7 +1,7 @@
 //! Takes a backup of the running cluster on the leader.
 
 use super::Backups;
-use super::abandoned::{check_deadline, delete_abandoned};
+use super::abandoned::{check_deadline, check_states, delete_abandoned};
 use super::destination::{check_destination, url_of};
 use super::entry_checksum::EntryChecksum;
 use super::place::{Backup, BackupStore, time_of_id};
@@ -114,6 +114,7 @@ impl Backups {
 
     async fn take_backup(&self, place: &str, progress: Arc<BackupProgress>) -> Result<TakenBackup> {
         let url = url_of(place)?;
+        let begun = boot_time();
         let running = {
             let mut running = self.running.lock();
             if running.is_some() {
@@ -146,7 +147,6 @@ impl Backups {
         let log_start = self.archiver.log_start();
         // The hold is taken first, so that no object that the frozen groups refer to can be deleted.
         let hold = self.replica.objects().hold();
-        let begun = boot_time();
         let (at, frozen) = self.replica.proposer.raft()?.freeze().await?;
         // Confirms that this node was the only leader until the freeze, so the backup has every commit acknowledged before it.
         for group in self.replica.data.values() {
@@ -189,9 +189,8 @@ impl Backups {
                 let obsolete = there.into_keys().filter(|path| !live.contains(path)).collect();
                 place.put_obsolete_objects(&id, obsolete).inspect_err(clean_up)?;
             }
-            check_deadline(boot_time().saturating_sub(begun)).inspect_err(clean_up)?;
             let backup = Backup {
-                id,
+                id: id.clone(),
                 release: env!("CARGO_PKG_VERSION").to_owned(),
                 at,
                 node,
@@ -202,12 +201,14 @@ impl Backups {
                 log_start,
                 last_entries,
             };
+            check_states(&place, &backup).inspect_err(clean_up)?;
+            check_deadline(boot_time().saturating_sub(begun)).inspect_err(clean_up)?;
             place.finish(&backup)?;
             if let Err(error) = delete_abandoned(&place, at) {
                 tracing::warn!(
                     %error,
-                    "backup: could not delete the files of an earlier, unfinished backup; retrying after \
-                     the next backup"
+                    "backup: could not delete the files of an earlier, unfinished backup; they take up \
+                     space but do not affect other backups"
                 );
             }
             let all = backup.objects.iter().chain(backup.groups.iter().map(|(_, _, file)| file));
