@@ -58,6 +58,11 @@ impl Objects {
         }
     }
 
+    /// Whether a read of the object has failed, so that opening it may check and fetch it.
+    pub(crate) fn is_suspect(&self, object: &ObjectRef) -> bool {
+        self.maps.is_suspect(&object.path)
+    }
+
     /// Checks a file that is suspect, provided that a bucket or another node may have an intact copy. Any other file counts as
     /// intact.
     pub(crate) fn check_suspect(&self, object: &ObjectRef) -> Result<CopyState> {

@@ -169,6 +169,10 @@ impl MapTable {
         map
     }
 
+    pub(super) fn is_suspect(&self, path: &str) -> bool {
+        self.state.lock().entries.get(path).is_some_and(|entry| entry.is_suspect.load(Ordering::Relaxed))
+    }
+
     /// Whether a file is suspect and has not been checked recently. The suspicion ends either way, until another read fails.
     pub(super) fn take_suspicion(&self, path: &str) -> bool {
         let state = self.state.lock();

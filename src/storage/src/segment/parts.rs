@@ -63,7 +63,16 @@ impl Segment {
     /// The average size of a stored column's values, or `None` if finding it would take a request to a remote store. A file that
     /// cannot be opened also gives `None`, and the error is reported when its rows are read.
     pub(crate) fn value_bytes(&self, id: ColumnId) -> Option<usize> {
-        let file = self.parts.env.objects.is_at_hand(&self.meta.data.path).then(|| self.data())?.ok()?;
+        let objects = &self.parts.env.objects;
+        if !objects.is_at_hand(&self.meta.data.path) {
+            return None;
+        }
+        // The planner calls this, and must not wait for a repair.
+        let open = || match objects.is_suspect(&self.meta.data) {
+            true => Err(Error::corrupt("a read of the file has failed")),
+            false => self.map_data(),
+        };
+        let file = self.parts.data.get_while((), DataFile::is_current, open).ok()?;
         Some(file.value_bytes(file.column(id)?) as usize)
     }
 

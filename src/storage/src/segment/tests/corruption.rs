@@ -275,6 +275,7 @@ fn a_failed_read_of_an_open_file_causes_one_repair() {
         flip_byte(&file, 3 << 19);
         let read = || segment.read(&layout, &[ColumnId(1)], 0..1000);
         assert_eq!(read().unwrap_err().state(), SqlState::DATA_CORRUPTED);
+        assert_eq!(segment.value_bytes(ColumnId(1)), None, "the planner starts no repair");
         for _ in 0..3 {
             assert_eq!(read().is_ok_and(|rows| rows == batch), is_peer_intact);
         }
