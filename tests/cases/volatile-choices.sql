@@ -23,7 +23,8 @@ SELECT currval('s');
 SELECT setval('s', 100);
 SELECT nullif(drawn(), 0::float8), nullif(drawn()::real, 0), nullif(drawn()::char(5), '103'), nullif(drawn()::varchar(5), '');
 SELECT nullif(date '2020-01-01' + drawn()::int, timestamp '2020-01-01'), nullif(ARRAY[drawn() * 1.0], '{106}'), nullif(ARRAY[drawn()], '{0}');
-SELECT nullif(drawn() * '-0'::float8, 0), nullif(drawn()::int, 109::bigint), nullif((SELECT drawn() + a FROM pairs) - b, 0::real) FROM pairs;
+SELECT nullif(drawn() * '-0'::float8, 0), nullif(drawn()::int, 109::bigint);
+SELECT nullif((SELECT drawn() + a FROM pairs) - b, 0::real) FROM pairs;
 SELECT currval('s');
 -- Equal subqueries run separately in conditions and grouped queries, and still match the keys.
 SELECT count(*) FROM pairs WHERE (SELECT drawn()) = (SELECT drawn());
