@@ -9,6 +9,7 @@ LAYOUTS = {
     "partitions": ["PARTITION BY RANGE (id)", "FROM (30) TO (99)", "FROM (0) TO (30)"],
 }
 SCORE, SUM = "body <@> 'rare'", "2 * (title <@> 'rare') + (body <@> 'rare')"
+COALESCED = "2 * coalesce(title <@> 'rare', 0) + (body <@> 'rare')"
 JOINED = "notes JOIN tenants USING (tenant)"
 SEARCHES = [
     f"id FROM notes ORDER BY {SCORE}",
@@ -17,6 +18,7 @@ SEARCHES = [
     f"id FROM {JOINED} ORDER BY {SUM}",
     f"id FROM {JOINED} ORDER BY -({SCORE}) DESC",
     f"id, name FROM notes LEFT JOIN tenants USING (tenant) ORDER BY {SCORE}",
+    f"id, name FROM notes LEFT JOIN tenants USING (tenant) ORDER BY {COALESCED}",
     f"id, row_number() OVER (ORDER BY {SCORE}) FROM notes ORDER BY {SCORE}",
     f"id, (SELECT name FROM tenants t WHERE t.tenant >= notes.tenant ORDER BY 1 LIMIT 1) FROM notes ORDER BY {SCORE}",
     f"id, item FROM notes, unnest(ARRAY[tenant]) item ORDER BY {SCORE}",

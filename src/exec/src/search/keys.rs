@@ -2,7 +2,7 @@
 
 use super::pattern::{Pipeline, is_constant, under_order};
 use super::{FusionCandidatesExec, SearchExec};
-use crate::expressions::columns::{ScanColumn, same};
+use crate::expressions::columns::{ScanColumn, outputs_of, same, substitute};
 use crate::expressions::distances::is_distance_function;
 use crate::operators::rounds::Step;
 use crate::plan_nodes::{Expression, Plan};
@@ -12,6 +12,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column};
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
 use quiver_catalog::Index;
@@ -50,6 +51,18 @@ pub(crate) fn is_ranking(key: &Expression, plan: &Plan) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether `key` is the first key of a sort. The sort may read parts of it from projections below, which is where the optimizer
+/// computes a repeated part, such as the score in `coalesce(score, 0)`.
+pub(super) fn sorts_by(sort: &SortExec, key: &Expression) -> Result<bool> {
+    let (mut key, mut first, mut input) = (key.clone(), sort.expr().first().expr.clone(), sort.input());
+    while !same(&key, &first) {
+        let Some(projection) = input.downcast_ref::<ProjectionExec>() else { return Ok(false) };
+        let outputs = outputs_of(projection);
+        (key, first, input) = (substitute(key, &outputs)?, substitute(first, &outputs)?, projection.input());
+    }
+    Ok(true)
 }
 
 /// Whether a sort ranks rows of which some were found by their keys.

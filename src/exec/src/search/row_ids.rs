@@ -11,9 +11,10 @@
 //!                                    authors
 //! ```
 
+use super::keys::sorts_by;
 use super::pattern::{NearestOrder, Pipeline};
 use crate::bm25::Score;
-use crate::expressions::columns::{Output, outputs_of, same};
+use crate::expressions::columns::{Output, outputs_of};
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::rounds::Step;
 use crate::plan_nodes::{Expression, Plan, windows_of};
@@ -58,7 +59,7 @@ pub(super) fn breaks_ties_by_row_id(sort: &SortExec) -> bool {
 
 /// As [`with_ids`], for a sort, whose only key must be `key`.
 fn sorted_with_ids(sort: &SortExec, key: &Expression) -> Result<Option<Plan>> {
-    if sort.expr().len() > 1 || sort.preserve_partitioning() || !same(key, &sort.expr().first().expr) {
+    if sort.expr().len() > 1 || sort.preserve_partitioning() || !sorts_by(sort, key)? {
         return Ok(None);
     }
     let Some(input) = with_ids(sort.input(), key)? else { return Ok(None) };

@@ -4,7 +4,7 @@
 //! The logical optimizer repeats a sort below an outer join, a subquery or a window. All of these sorts must break ties in the same
 //! way, so they begin with the columns that all of them have.
 
-use crate::expressions::columns::same;
+use super::keys::sorts_by;
 use crate::operators::rounds::Step;
 use crate::plan_nodes::{Expression, Plan, windows_of};
 use arrow::datatypes::DataType;
@@ -70,7 +70,7 @@ fn traced(mut plan: &Plan, mut keys: Vec<Expression>) -> Result<Vec<(Plan, Vec<E
     let mut sorts = Vec::new();
     while let Some(first) = keys.first() {
         match top_k(plan) {
-            Some(sort) if same(first, &sort.expr().first().expr) => sorts.push((plan.clone(), keys.clone())),
+            Some(sort) if sorts_by(sort, first)? => sorts.push((plan.clone(), keys.clone())),
             Some(_) => break,
             None => {}
         }
