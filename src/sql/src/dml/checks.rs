@@ -165,11 +165,6 @@ impl RowChecks {
         self.rows(columns, rows.num_rows())
     }
 
-    /// Computes the generated columns and checks the rows.
-    pub(crate) fn completed(&self, batch: RecordBatch) -> Result<RecordBatch> {
-        self.completed_in_part(batch, &[])
-    }
-
     /// The columns that keep their values when an UPDATE sets those at some positions. A generated column does if its inputs do.
     pub(super) fn kept_columns(&self, is_set: impl Fn(usize) -> bool) -> Vec<ColumnId> {
         // A model may also fill a value that is still missing.
@@ -211,8 +206,15 @@ impl RowChecks {
         Ok(batch)
     }
 
-    /// As [`Self::completed`], but the columns `kept` are neither generated again nor checked against their domains.
+    /// Computes the generated columns and checks the rows. The columns `kept` are neither generated again nor checked against their
+    /// domains.
     pub(crate) fn completed_in_part(&self, batch: RecordBatch, kept: &[ColumnId]) -> Result<RecordBatch> {
+        let batch = self.proposed(batch, kept)?;
+        self.check_indexes(&batch).map(|()| batch)
+    }
+
+    /// As [`Self::completed_in_part`], but the caller must [check the indexes](Self::check_indexes) on the rows that it stores.
+    pub(super) fn proposed(&self, batch: RecordBatch, kept: &[ColumnId]) -> Result<RecordBatch> {
         let batch = self.with_generated(batch, |place| !self.is_among(place, kept))?;
         for (place, domain) in self.domains.iter().filter(|(place, _)| !self.is_among(*place, kept)) {
             let values = batch.column(*place);
@@ -246,17 +248,17 @@ impl RowChecks {
         columns
     }
 
-    /// As [`Self::completed_in_part`]. An error shows the whole row, so rows that fail are checked again with their vectors.
-    pub(super) async fn completed_with_placeholders(
+    /// As [`Self::proposed`]. An error shows the whole row, so rows that fail are checked again with their vectors.
+    pub(super) async fn proposed_with_placeholders(
         &self,
         parcel: &Parcel,
         batch: RecordBatch,
         kept: &[ColumnId],
     ) -> Result<RecordBatch> {
-        if let Ok(completed) = self.completed_in_part(batch.clone(), kept) {
-            return Ok(completed);
+        if let Ok(proposed) = self.proposed(batch.clone(), kept) {
+            return Ok(proposed);
         }
-        self.completed_in_part(parcel.filled(&batch).await?, kept)
+        self.proposed(parcel.filled(&batch).await?, kept)
     }
 
     /// Fails with 23514, without a constraint name, if a row lies outside the partition's bounds.
@@ -274,7 +276,7 @@ impl RowChecks {
         self.domains.iter().try_for_each(|(place, domain)| domain.check(batch.column(*place)))
     }
 
-    /// Checks rows except for domains: 23502, 23514, and errors of indexed expressions.
+    /// Checks the NOT NULL and CHECK constraints, and fails with 23502 or 23514.
     pub(crate) fn check_rows(&self, batch: &RecordBatch) -> Result<()> {
         for (column, array) in live_columns(&self.table).into_iter().zip(batch.columns()) {
             if !column.not_null || array.null_count() == 0 {
@@ -311,7 +313,7 @@ impl RowChecks {
                 .with_constraint(name));
             }
         }
-        self.check_indexes(batch)
+        Ok(())
     }
 
     /// Whether [`Self::check_indexes`] has anything to evaluate.
@@ -321,6 +323,10 @@ impl RowChecks {
 
     /// Evaluates the conditions of indexes, and their expressions over the rows that they cover, to raise any errors.
     pub(crate) fn check_indexes(&self, batch: &RecordBatch) -> Result<()> {
+        // Each partition checks its own indexes.
+        if self.table.is_partitioned() || batch.num_rows() == 0 {
+            return Ok(());
+        }
         for (_, condition, values) in &self.indexed {
             let rows = match condition {
                 None => batch.clone(),

@@ -232,7 +232,7 @@ impl BoundConflict {
         batch: &RecordBatch,
         written: &mut Written,
     ) -> Result<(RecordBatch, Vec<Upserted>)> {
-        let Target { table, references, leaf, .. } = target;
+        let Target { table, checks, references, leaf } = target;
         // As in PostgreSQL, the lock depends on the columns that are set, because their values are not known yet.
         let mode = match &self.update {
             Some(update) if update.sets_key => ConflictMode::ReportToSetKey,
@@ -260,6 +260,8 @@ impl BoundConflict {
         let positions: Vec<usize> = outcome.inserted.iter().map(|(position, _)| *position).collect();
         written.of_command(ctx).extend(outcome.inserted.iter().map(|(_, row)| row));
         let inserted = take_rows(batch, &positions)?;
+        // Arbiters need no earlier check: a key that cannot be computed conflicts with nothing, so its row fails here.
+        checks.check_indexes(&inserted)?;
         let positions: Vec<_> = outcome
             .inserted
             .iter()
@@ -424,10 +426,11 @@ impl BoundUpdate {
         }
         checks.check_policies(run.binder, Updated, &new_rows).await?;
         let new_rows = match ctx.txn.parcel() {
-            Some(parcel) => Box::pin(checks.completed_with_placeholders(parcel, new_rows, kept)).await,
-            None => checks.completed_in_part(new_rows, kept),
+            Some(parcel) => Box::pin(checks.proposed_with_placeholders(parcel, new_rows, kept)).await,
+            None => checks.proposed(new_rows, kept),
         };
         let mut new_rows = new_rows.map_err(moved)?;
+        checks.check_indexes(&new_rows)?;
         if let Some(leaf) = leaf {
             new_rows = leaf.completed(&new_rows).map_err(moved)?;
         }

@@ -83,7 +83,7 @@ impl Destination<'_> {
     }
 
     /// The rows of a group as the BEFORE triggers leave them, completed and checked. `binder` evaluates the policies, and `arbiters`
-    /// are those of ON CONFLICT.
+    /// are those of ON CONFLICT, which checks the indexes itself once it knows which rows it inserts.
     pub(crate) async fn admitted(
         self,
         ctx: &mut StatementContext<'_>,
@@ -107,10 +107,14 @@ impl Destination<'_> {
             rows = Box::pin(checks.with_embedded(ctx, rows, stored.as_ref().as_slice())).await?;
         }
         checks.check_policies(binder, Written::Inserted, &rows).await?;
-        match ctx.txn.parcel() {
-            Some(parcel) => Box::pin(checks.completed_with_placeholders(parcel, rows, &[])).await,
-            None => checks.completed(rows),
+        let rows = match ctx.txn.parcel() {
+            Some(parcel) => Box::pin(checks.proposed_with_placeholders(parcel, rows, &[])).await?,
+            None => checks.proposed(rows, &[])?,
+        };
+        if arbiters.is_none() {
+            checks.check_indexes(&rows)?;
         }
+        Ok(rows)
     }
 
     /// Inserts [admitted](Self::admitted) rows, none of which may conflict with another row. Returns where they are.

@@ -117,7 +117,7 @@ pub(in crate::ddl) async fn check_rows(
         plan = LogicalPlan::Filter(filter.map_err(from_datafusion)?);
     }
     let mut stream = binder.start(&plan).await?;
-    let row_checks = RowChecks::new(&binder, table)?.with_only_checks(checks).with_only_indexes(&[]);
+    let row_checks = RowChecks::new(&binder, table)?.with_only_checks(checks);
     while let Some(batch) = stream.next().await {
         let batch = batch.map_err(from_datafusion)?;
         for (column, array) in live_columns(table).into_iter().zip(batch.columns()) {

@@ -165,7 +165,7 @@ impl<'a> Writer<'a> {
         if let Some(conflict) = &self.insert.conflict {
             for (leaf, positions) in router.route(ctx, batch).await? {
                 let (target, rows) =
-                    (self.insert.conflict_target(Some(&leaf)), leaf.completed(&rows_at(batch, &positions)?)?);
+                    (self.insert.conflict_target(Some(&leaf)), leaf.proposed(&rows_at(batch, &positions)?)?);
                 let (rows, written) = conflict.write(ctx, self.run, target, &rows, &mut self.written).await?;
                 self.note_updated(&rows, &written);
                 stored.push(&leaf, written.iter().map(|it| positions[it.position]), rows);

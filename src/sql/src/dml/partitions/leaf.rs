@@ -86,6 +86,11 @@ impl Leaf {
         self.in_named_order(&self.checks.completed_in_part(self.in_own_order(rows)?, &self.plain)?)
     }
 
+    /// As [`Self::completed`] for the rows of an upsert. [`Self::insert`] checks the indexes on those that have no conflict.
+    pub(in crate::dml) fn proposed(&self, rows: &RecordBatch) -> Result<RecordBatch> {
+        self.in_named_order(&self.checks.proposed(self.in_own_order(rows)?, &self.given)?)
+    }
+
     /// The partition's indexes that correspond to the given indexes of the named table.
     pub(in crate::dml) fn indexes(
         &self,
@@ -97,7 +102,7 @@ impl Leaf {
         own.collect::<Option<_>>().ok_or_else(|| Error::internal("a partition lacks an index of its parent"))
     }
 
-    /// Inserts [completed](Self::completed) rows.
+    /// Inserts [completed](Self::completed) rows, or the [proposed](Self::proposed) rows of an upsert.
     pub(in crate::dml) async fn insert(
         &self,
         ctx: &mut StatementContext<'_>,
@@ -129,10 +134,13 @@ impl Leaf {
         rows: &RecordBatch,
         mode: ConflictMode,
     ) -> Result<InsertOutcome> {
-        let mut rows = self.in_own_order(rows)?;
+        let (mut rows, is_upsert) = (self.in_own_order(rows)?, mode != ConflictMode::Error);
         let outcome = store::insert(ctx, &self.table, &rows, mode).await?;
         if outcome.inserted.len() < rows.num_rows() {
             rows = take_rows(&rows, &outcome.inserted.iter().map(|(at, _)| *at).collect::<Vec<_>>())?;
+        }
+        if is_upsert {
+            self.checks.check_indexes(&rows)?;
         }
         let references = self.references(ctx)?;
         references.written(ctx, None, &rows).await?;
