@@ -31,3 +31,12 @@ DECLARE c refcursor = 'handed'; r record; BEGIN OPEN c FOR EXECUTE 'SELECT * FRO
 BEGIN; SELECT opened(); DELETE FROM split WHERE CURRENT OF handed RETURNING k; FETCH ALL handed; COMMIT;
 -- A cursor that has failed stays known.
 BEGIN; DECLARE f CURSOR FOR SELECT 1 / (g - 1) FROM generate_series(1, 2) g; SAVEPOINT s; FETCH f; ROLLBACK TO s; FETCH f; ROLLBACK;
+-- A locking cursor skips the rows that its own transaction has changed since it was opened.
+CREATE TABLE queue (id int PRIMARY KEY, n int); INSERT INTO queue SELECT i, 0 FROM generate_series(1, 6) i;
+BEGIN; DECLARE q CURSOR FOR SELECT * FROM queue ORDER BY id LIMIT 3 FOR UPDATE; FETCH q;
+UPDATE queue SET n = 1 WHERE id = 2; DELETE FROM queue WHERE id = 3;
+SAVEPOINT s; DELETE FROM queue WHERE id = 4; ROLLBACK TO s;
+FETCH q; DELETE FROM queue WHERE CURRENT OF q RETURNING id; FETCH ALL q; ROLLBACK;
+DO $$ DECLARE c CURSOR FOR SELECT * FROM queue ORDER BY id FOR UPDATE;
+BEGIN FOR r IN c LOOP DELETE FROM queue WHERE id = r.id + 1; UPDATE queue SET n = n + 1 WHERE id IN (r.id, 1); END LOOP; END $$;
+SELECT * FROM queue ORDER BY id;

@@ -434,12 +434,15 @@ impl RowLocker<'_> {
 
     /// The version that the transaction sees of a row that it has locked. Returns `None` if it has deleted the row.
     pub fn current_version(&self, row: RowRef) -> Option<RowRef> {
-        let is_left =
-            |row: RowRef| !self.source.own.shard(row.shard).is_some_and(|it| it.deletes.contains(&row.row));
-        if is_left(row) {
+        if !self.has_ended(row) {
             return Some(row);
         }
-        self.locks.own_version(row, |own| self.source.is_own(own) && is_left(own))
+        self.locks.own_version(row, |own| self.source.is_own(own) && !self.has_ended(own))
+    }
+
+    /// Whether the transaction has updated or deleted a row version.
+    pub fn has_ended(&self, row: RowRef) -> bool {
+        self.source.own.shard(row.shard).is_some_and(|it| it.deletes.contains(&row.row))
     }
 
     /// Whether the snapshot shows a row version.

@@ -150,6 +150,12 @@ impl<T: Fn() -> Arc<TaskContext>> LockingRun<T> {
             }
             let (fates, versions) =
                 self.locking.lock(self.context.view.locker().within(self.attempt), &batch).await?;
+            // As in PostgreSQL, a cursor skips a row that its own transaction has changed since it was opened.
+            if let Some(cursor) = &self.context.cursor
+                && versions.iter().flatten().flatten().any(|row| cursor.has_ended(*row))
+            {
+                continue;
+            }
             if fates.contains(&Fate::Changed) {
                 let task = (self.task)();
                 batch =

@@ -108,9 +108,10 @@ impl Frame<'_> {
 
     /// Reads and locks rows until a cursor has as many as `wanted` says, or its query ends.
     async fn load(&mut self, name: &str, wanted: impl FnOnce(&OpenCursor) -> usize) -> Result<()> {
-        let (rest, wanted, mut count) =
-            self.with_cursor(name, |it| Ok((it.rest.take(), wanted(it), it.count())))?;
+        let (rest, locked, wanted, mut count) =
+            self.with_cursor(name, |it| Ok((it.rest.take(), it.locked.clone(), wanted(it), it.count())))?;
         let Some(mut rest) = rest else { return Ok(()) };
+        let _fetch = locked.filter(|_| count < wanted).map(|it| it.begin_fetch(self.ctx.txn.read_view()));
         while count < wanted {
             let Some(batch) = rest.try_next().await.map_err(from_datafusion)? else { return Ok(()) };
             count += batch.num_rows();

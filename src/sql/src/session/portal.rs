@@ -361,6 +361,8 @@ impl Session {
     ) -> Result<Vec<RecordBatch>> {
         let mut watch = rows.source.watch.clone();
         watch.deadline = self.deadline();
+        let locked = rows.locked.clone().zip(self.transaction.txn.as_ref());
+        let _fetch = locked.map(|(locked, txn)| locked.begin_fetch(txn.read_view()));
         guarded(&mut conn.input, &self.info, &watch, rows.fetch(direction)).await
     }
 
