@@ -165,9 +165,10 @@ impl Analyzer<'_> {
         }
         let mut first = self.body(left, &[], Untyped::AsText)?;
         // Later iterations may have different scales from the first, unless the statement declares the column's scale.
+        // The scale of an item or a field does not count, because released versions do not round to it.
         let own_scales = |at| {
             Some(first.type_at(at))
-                .filter(|ty| rounds_by_modifier(ty) && !modifiers::keeps(&first.plan, at))
+                .filter(|ty| rounds_by_modifier(ty) && !modifiers::keeps(&first.plan, at, false))
                 .as_ref()
                 .map(without_modifier)
         };
