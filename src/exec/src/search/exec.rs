@@ -9,6 +9,7 @@ use super::ranking::Ranking;
 use super::run::{Execution, Remaining, Search};
 use super::sequence::Resumption;
 use super::shards::score_column;
+use super::sort_keys::SortKeys;
 use super::unused_indexes::{unsuitable_indexes, unused};
 use super::vectors::VectorRanking;
 use crate::QueryContext;
@@ -30,6 +31,7 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::utils::split_conjunction;
 use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, SchedulingType};
 use datafusion::physical_plan::metrics::{MetricsSet, RecordOutput};
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -85,6 +87,19 @@ impl SearchExec {
     pub(super) fn in_order(&self, order: LexOrdering) -> SearchExec {
         let properties = properties(EquivalenceProperties::new_with_orderings(self.schema(), [order]));
         SearchExec { properties, ..self.clone() }
+    }
+
+    /// A copy of the search that may leave out the ties which a top-k sort by `order` would drop.
+    pub(super) fn for_sort(&self, order: &LexOrdering) -> Result<SearchExec> {
+        let outputs = self.outputs.over_table(&self.search.source.row_schema)?;
+        let keys = order.iter().map(|key| Ok((substitute(key.expr.clone(), &outputs)?, String::new())));
+        let (keys, mut other) = (keys.collect::<Result<Vec<Output>>>()?, self.clone());
+        // The sort computes the keys again, and only for the rows within a bound.
+        if self.search.within.is_none() && !keys.iter().any(|(key, _)| is_volatile(key)) {
+            let options = order.iter().map(|key| key.options).collect();
+            other.search.sort_keys = Some(SortKeys { values: self.search.outputs(keys)?, options });
+        }
+        Ok(other)
     }
 
     /// The search with a distance over its outputs in the place of one of them. Returns `None` unless it is the distance that the
@@ -378,9 +393,9 @@ impl ExecutionPlan for SearchExec {
     ) -> Result<TreeNodeRecursion> {
         let filter = self.search.predicate.iter().map(|predicate| predicate.expr());
         let key = self.search.members.iter().flat_map(|(members, waiting)| [&members.key, waiting]);
-        for expr in
-            self.search.ranking.arguments().into_iter().chain(filter).chain(key).chain(self.outputs.exprs())
-        {
+        let sorted_by = self.search.sort_keys.iter().flat_map(|keys| keys.values.exprs());
+        let values = self.outputs.exprs().chain(sorted_by);
+        for expr in self.search.ranking.arguments().into_iter().chain(filter).chain(key).chain(values) {
             if f(expr)? == TreeNodeRecursion::Stop {
                 return Ok(TreeNodeRecursion::Stop);
             }

@@ -22,6 +22,7 @@
 //! | `keys.rs` | traces keys to the table that they stem from |
 //! | `pattern.rs`, `ranking.rs`, `index_choice.rs`, `members.rs` | describe the search of one table |
 //! | `exec.rs`, `run.rs`, `shards.rs`, `hits.rs` | run that search |
+//! | `sort_keys.rs` | chooses among many ties before their columns are fetched |
 //! | `sequence.rs` | extends a search on demand, for pages, rounds and cursors |
 //! | `vectors.rs`, `words`, `fusion` | find the first rows by a distance, by BM25 and by `rrf` |
 //! | `partitions.rs` | groups the partitions that the search has to read |
@@ -51,6 +52,7 @@ mod rule;
 mod run;
 mod sequence;
 mod shards;
+mod sort_keys;
 mod tie_breakers;
 mod unused_indexes;
 mod vectors;
@@ -143,6 +145,7 @@ impl Goal {
             members: members.zip(conjunction_opt(waiting)),
             source: Source::of(&scan),
             resumption: None,
+            sort_keys: None,
         };
         SearchExec::new(search, outputs, schema, &scan)
     }

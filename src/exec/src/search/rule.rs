@@ -184,7 +184,10 @@ fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<
         pulled => pulled,
     };
     let input = match input {
-        Some(input) => input,
+        Some(input) => match input.downcast_ref::<SearchExec>().filter(|_| ties) {
+            Some(search) => Arc::new(search.for_sort(sort.expr())?) as Plan,
+            None => input,
+        },
         // The search is below the lowest of the repeated sorts.
         None if is_repeated && sort.input().exists(|node| Ok(node.is::<SearchExec>()))? => {
             sort.input().clone()

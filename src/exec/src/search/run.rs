@@ -8,6 +8,7 @@ use super::partitions::ShardGroup;
 use super::ranking::Ranking;
 use super::sequence::{Resumption, Sequence, Stage};
 use super::shards::{Nearest, Source, Wanted};
+use super::sort_keys::SortKeys;
 use super::vectors::{QueryVector, VectorRanking};
 use super::words::WordRanking;
 use crate::context::{BATCH_ROWS, Statement};
@@ -33,7 +34,7 @@ const PROBED_PAGE_MAX: usize = 1 << 14;
 /// The memory that a hit takes until its columns are fetched.
 const HIT_BYTES: usize = 64;
 /// The rows that are fetched at once if a search may find a whole table: all texts without a query word tie, and a cursor has no limit.
-const FETCHED_ROWS: usize = 1_024;
+pub(super) const FETCHED_ROWS: usize = 1_024;
 
 /// The description of a search.
 #[derive(Clone, Debug)]
@@ -52,6 +53,8 @@ pub(super) struct Search {
     pub(super) members: Option<(Members, Arc<dyn PhysicalExpr>)>,
     /// Set if the rows are the candidates of growing rounds.
     pub(super) resumption: Option<Arc<Resumption>>,
+    /// Set if the rows go straight to a sort that decides among ties.
+    pub(super) sort_keys: Option<SortKeys>,
 }
 
 impl Search {
@@ -115,9 +118,15 @@ impl Execution<'_> {
             _ => None,
         };
         let mut wanted = search.wanted;
-        let in_batches = |hits: Hits| {
+        let in_batches = |hits: Hits| -> Result<(RecordBatch, Option<Remaining>)> {
             self.reserve(hits.len())?;
-            self.next_rows(Remaining { sequence: Sequence::of(hits), next: 0 })
+            let remaining = Remaining { sequence: Sequence::of(hits), next: 0 };
+            if self.sort_keys_for(&remaining).is_none() {
+                return self.next_rows(remaining);
+            }
+            // A search that was expected to be quick runs on a thread that must not block. Its later batches do not.
+            let schema = search.source.row_schema.project(self.outputs.fetched())?;
+            Ok((RecordBatch::new_empty(Arc::new(schema)), Some(remaining)))
         };
         // With a NULL query all distances are NULL, so any rows are the nearest.
         let any_rows = || {
@@ -177,8 +186,17 @@ impl Execution<'_> {
         }
     }
 
+    /// The keys by which most hits can be dropped before the first one is fetched.
+    fn sort_keys_for(&self, remaining: &Remaining) -> Option<&SortKeys> {
+        let keys = self.search.sort_keys.as_ref();
+        keys.filter(|keys| remaining.next == 0 && keys.are_useful(self, &remaining.sequence.hits))
+    }
+
     /// Fetches the next rows, and searches for further ones if the sequence has none left.
     pub(super) fn next_rows(&self, mut remaining: Remaining) -> Result<(RecordBatch, Option<Remaining>)> {
+        if let Some(keys) = self.sort_keys_for(&remaining) {
+            remaining.sequence.hits = keys.first_of(self, &remaining.sequence.hits)?;
+        }
         let Remaining { sequence, next } = &mut remaining;
         let (source, wanted) = (&self.search.source, self.search.wanted);
         if let Ranking::Vectors(vectors) = &self.search.ranking
