@@ -1,5 +1,7 @@
 """The pages of a search have each row once, also among the rows that tie because they match nothing."""
 
+import re
+
 import pytest
 
 ROWS, PAGE = 60, 10
@@ -10,6 +12,7 @@ LAYOUTS = {
 }
 SCORE, SUM = "body <@> 'rare'", "2 * (title <@> 'rare') + (body <@> 'rare')"
 COALESCED = "2 * coalesce(title <@> 'rare', 0) + (body <@> 'rare')"
+FUSED = f"rrf({SCORE}, title <@> 'rare')"
 JOINED = "notes JOIN tenants USING (tenant)"
 SEARCHES = [
     f"id FROM notes ORDER BY {SCORE}",
@@ -24,7 +27,9 @@ SEARCHES = [
     f"id, item FROM notes, unnest(ARRAY[tenant]) item ORDER BY {SCORE}",
     f"id FROM notes WHERE id % 100 > 0 ORDER BY {SUM}",
     f"id FROM {JOINED} GROUP BY id ORDER BY min({SCORE})",
-    f"id FROM notes ORDER BY rrf({SCORE}, title <@> 'rare')",
+    f"id FROM notes ORDER BY {FUSED}",
+    f"id, (SELECT name FROM tenants t WHERE t.tenant = notes.tenant) FROM notes ORDER BY {FUSED}",
+    f"id, unnest(ARRAY[tenant]) FROM notes ORDER BY {SCORE}",
     "id FROM notes ORDER BY terms <#> '{1:1}/2'",
     "id FROM notes ORDER BY tokens @# ARRAY['[1,0]']::vector[]",
 ]
@@ -58,3 +63,27 @@ def test_pages_have_each_row_once(admin, layout):
                 pages = [admin.execute(f"SELECT {search} LIMIT {PAGE} OFFSET {at}") for at in range(0, ROWS, PAGE)]
                 found = sorted(row[0] for page in pages for row in page)
                 assert found == list(range(1, ROWS + 1)), (search, uses_indexes)
+
+
+def test_a_page_beyond_the_matches_fetches_few_rows(admin):
+    admin.execute("CREATE TABLE notes (id int PRIMARY KEY, tenant int, zero float8, title text, body text)")
+    for column in ("title", "body"):
+        admin.execute(f"CREATE INDEX ON notes USING bm25 ({column}) WITH (text_config = 'simple')")
+    admin.execute("CREATE TABLE tenants AS SELECT n AS tenant, 'name' || n AS name FROM generate_series(0, 4) n")
+    admin.execute(
+        "INSERT INTO notes SELECT n, n % 5, CASE WHEN n % 2 = 0 THEN '-0' ELSE '0' END::float8, 'title', "
+        "CASE WHEN n = 7 THEN 'rare' ELSE 'word' END FROM generate_series(1, 1200) n"
+    )
+    subquery = "(SELECT name FROM tenants t WHERE t.tenant = notes.tenant)"
+    for search, first in [
+        (f"id, title FROM notes ORDER BY {SCORE}, id DESC", [7, 1200, 1199, 1198]),
+        (f"id, title FROM notes ORDER BY {SCORE}, zero, id", [7, 1, 2, 3]),
+        (f"id, title FROM notes ORDER BY {SCORE}, id / 10 DESC", [7, 1200, 1190, 1191]),
+        (f"id, title FROM notes ORDER BY {FUSED}, id DESC", [7, 1200, 1199, 1198]),
+        (f"id, {subquery} FROM notes ORDER BY {FUSED}", [7, 1, 2, 3]),
+        (f"id, unnest(ARRAY[2, 1]) FROM notes ORDER BY {SCORE}", [7, 7, 1, 1]),
+    ]:
+        query = f"SELECT {search} LIMIT 4"
+        assert [row[0] for row in admin.execute(query)] == first, search
+        plan = "\n".join(row[0] for row in admin.execute(f"EXPLAIN ANALYZE {query}"))
+        assert max(int(rows) for rows in re.findall(r"\brows=(\d+)", plan)) < 100, plan

@@ -23,6 +23,7 @@ use crate::operators::rounds::{
     is_repeatable,
 };
 use crate::plan_nodes::{Expression, Plan, windows_of};
+use crate::scan::table::ROW_COLUMN;
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -105,8 +106,11 @@ impl Branch {
 
     /// The branch of a plan that computes the key by `rrf`. Its candidates are the rows that have a rank.
     fn fused(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Branch>> {
-        // The sort above decides among equal scores, and must do so alike for every page.
-        let goal = Goal { wanted: goal.wanted.with_all_ties(), ..goal };
+        // The sort above decides among equal scores, and must do so alike for every page. Unless it has their ids, it needs all rows
+        // without a rank for that.
+        let has_ids = plan.schema().fields().last().is_some_and(|field| field.name() == ROW_COLUMN);
+        let wanted = if has_ids { Wanted { ties: true, ..goal.wanted } } else { goal.wanted.with_all_ties() };
+        let goal = Goal { wanted, ..goal };
         let Some(first) = fusion::fused(plan, key, goal)? else { return Ok(None) };
         let [all, candidates] = fusion::all_and_ranked(plan, key, goal)?;
         Ok(Some(Branch {

@@ -1,4 +1,4 @@
-//! Makes a top-k sort by BM25 scores break ties as a search does, by shard and row id.
+//! Makes a top-k sort by BM25 scores, or by their fusion, break ties as a search does, by shard and row id.
 //!
 //! All rows without a query word tie, and they may be the whole table. A sort that ordered them by their other columns would need
 //! all of them for each page. With the order of the search, it needs only the first k, and a complete plan picks the same ones.
@@ -11,6 +11,7 @@
 //!                                    authors
 //! ```
 
+use super::fusion::{is_fused_score, searched_score};
 use super::keys::sorts_by;
 use super::pattern::{NearestOrder, Pipeline};
 use crate::bm25::Score;
@@ -25,15 +26,16 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::collect_columns;
-use datafusion::physical_expr::{PhysicalSortExpr, ScalarFunctionExpr};
+use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
+use std::slice;
 use std::sync::Arc;
 
-/// A plan with the rows of a sort, in which it and its repetitions below break ties by row id. Returns `None` unless the only key
-/// has a score, and the ids of the scored rows can reach the sort.
+/// A plan with the rows of a sort, in which it and its repetitions below break ties by row id. Returns `None` unless the query's
+/// only key has a score, and the ids of the scored rows can reach the sort.
 pub(super) fn with_ties_by_row_id(plan: &Plan) -> Result<Option<Plan>> {
     let Some(sort) = plan.downcast_ref::<SortExec>() else { return Ok(None) };
     let key = sort.expr().first();
@@ -44,6 +46,10 @@ pub(super) fn with_ties_by_row_id(plan: &Plan) -> Result<Option<Plan>> {
     {
         return Ok(None);
     }
+    // So has a fusion of searches.
+    if is_fused_score(sort.input(), &key.expr)? {
+        return Ok(None);
+    }
     let Some(sorted) = sorted_with_ids(sort, &key.expr)? else { return Ok(None) };
     let schema = plan.schema();
     let outputs = columns(&schema, 0..schema.fields().len());
@@ -51,22 +57,35 @@ pub(super) fn with_ties_by_row_id(plan: &Plan) -> Result<Option<Plan>> {
     Ok((projected.schema() == schema).then_some(projected))
 }
 
-/// Whether the keys after the first are those that [`with_ties_by_row_id`] adds.
+/// Whether the first key is followed by those that [`with_ties_by_row_id`] adds.
 pub(super) fn breaks_ties_by_row_id(sort: &SortExec) -> bool {
     let names = sort.expr().iter().skip(1).map(|key| key.expr.downcast_ref::<Column>().map(Column::name));
-    names.eq([Some(SHARD_COLUMN), Some(ROW_COLUMN)])
+    names.take(2).eq([Some(SHARD_COLUMN), Some(ROW_COLUMN)])
 }
 
-/// As [`with_ids`], for a sort, whose only key must be `key`.
+/// As [`with_ids`], for a sort by `key`. Its other keys may only keep the items of a set together, and follow the ids.
 fn sorted_with_ids(sort: &SortExec, key: &Expression) -> Result<Option<Plan>> {
-    if sort.expr().len() > 1 || sort.preserve_partitioning() || !sorts_by(sort, key)? {
+    let can_add_ids =
+        sort.expr().get(1).map_or(Ok(true), |next| is_row_identity(&next.expr, sort.input()))?;
+    if !can_add_ids || sort.preserve_partitioning() || !sorts_by(sort, key)? {
         return Ok(None);
     }
     let Some(input) = with_ids(sort.input(), key)? else { return Ok(None) };
-    let (mut order, at) = (sort.expr().clone(), sort.input().schema().fields().len());
+    let (mut order, at) =
+        (LexOrdering::from([sort.expr().first().clone()]), sort.input().schema().fields().len());
     let ids = columns(&input.schema(), at..at + 2);
     order.extend(ids.into_iter().map(|(id, _)| PhysicalSortExpr::new_default(id)));
+    order.extend(sort.expr().iter().skip(1).cloned());
     Ok(Some(Arc::new(SortExec::new(order, input).with_fetch(sort.fetch()))))
+}
+
+/// Whether a key is the number that tells rows apart before their sets are expanded. Any order of the rows serves its purpose.
+fn is_row_identity(key: &Expression, plan: &Plan) -> Result<bool> {
+    match Step::of(plan, slice::from_ref(key))? {
+        Some(step) => step.keys.first().map_or(Ok(false), |key| is_row_identity(key, step.input())),
+        // Only the window that computes this number is a step for other keys.
+        None => Ok(windows_of(plan).is_some() && key.is::<Column>() && Step::of(plan, &[])?.is_some()),
+    }
 }
 
 /// The plan with two more columns at the end, which hold the shard and the id of the row that `key` scores.
@@ -128,13 +147,13 @@ fn with_id_fields(schema: &Schema, to: usize, below: &Schema, from: usize) -> Sc
 
 /// The step through an operator that can pass on further columns of its input.
 fn step_for_ids<'a>(plan: &'a Plan, key: &Expression) -> Result<Option<Step<'a>>> {
-    let keys = vec![key.clone()];
     if windows_of(plan).is_some() {
         let width = plan.children()[0].schema().fields().len();
         let reads_input = collect_columns(key).iter().all(|it| it.index() < width);
-        return Ok(reads_input.then_some(Step { plan, side: 0, keys, keeps_rows: true }));
+        let key = if reads_input { Some(key.clone()) } else { searched_score(plan, key)? };
+        return Ok(key.map(|key| Step { plan, side: 0, keys: vec![key], keeps_rows: true }));
     }
-    Step::of(plan, &keys)
+    Step::of(plan, slice::from_ref(key))
 }
 
 fn columns(schema: &Schema, positions: impl Iterator<Item = usize>) -> Vec<Output> {

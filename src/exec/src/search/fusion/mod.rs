@@ -60,6 +60,22 @@ pub(super) fn all_and_ranked(plan: &Plan, key: &Expression, goal: Goal) -> Resul
     Ok([call.as_one_search(wanted, lit(true))?, call.searched(wanted, lit(false))?])
 }
 
+/// Whether a key follows the result of `rrf`, which the plan computes with only projections above it.
+pub(super) fn is_fused_score(plan: &Plan, key: &Expression) -> Result<bool> {
+    let Some(call) = Call::of(plan) else { return Ok(false) };
+    let key = call.over_window(key)?;
+    Ok(under_order(&key, false).0.downcast_ref().is_some_and(|it| call.is_score(it)))
+}
+
+/// A BM25 score over the input of a window, if `key` follows a fusion of that score with other searches of the same table.
+pub(super) fn searched_score(window: &Plan, key: &Expression) -> Result<Option<Expression>> {
+    let Some(call) = Call::of(window) else { return Ok(None) };
+    let Some((score, _)) = call.keys.iter().find(|(_, is_score)| *is_score) else { return Ok(None) };
+    let is_searched = is_fused_score(window, key)?
+        && call.as_one_search(Wanted::first(usize::MAX, false), lit(true))?.is_some();
+    Ok(is_searched.then(|| score.clone()))
+}
+
 /// The input of a filter on the result of `rrf`. It has only the rows with a rank if the filter rejects the score of the others.
 pub(super) fn within_bound(filter: &FilterExec) -> Result<Option<Plan>> {
     let Some(call) = Call::of(filter.input()) else { return Ok(None) };
