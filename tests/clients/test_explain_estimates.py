@@ -1,7 +1,5 @@
 """Programs read the estimate of EXPLAIN in place of a count, so it must be near the number of rows."""
 
-import re
-
 import psycopg
 import pytest
 
@@ -40,8 +38,6 @@ def estimate(db, query):
 )
 def test_the_estimate_is_near_the_count(db, query):
     assert estimate(db, query) == pytest.approx(len(db.execute(query).fetchall()), rel=0.2)
-    (first_line,) = db.execute(f"EXPLAIN {query}").fetchone()
-    assert re.findall(r" rows=(\d+)", first_line) == [str(estimate(db, query))]
 
 
 def test_an_estimate_has_no_effects(db):

@@ -407,17 +407,8 @@ impl Explained {
     }
 
     fn lines(&self) -> Vec<String> {
-        let mut lines: Vec<String> = Vec::new();
+        let mut lines = Vec::new();
         self.plan_lines(0, &mut lines);
-        // Functions such as `count_estimate()` of PostgreSQL's wiki take the first ` rows=` as the estimate of the result.
-        if !self.analyzed
-            && !self.verbose
-            && self.head.is_none()
-            && let Some(rows) = self.nodes.as_ref().and_then(|node| self.estimates.of(shown(node)))
-            && let Some(first) = lines.first_mut()
-        {
-            first.push_str(&format!(" rows={rows}"));
-        }
         for it in [self].into_iter().chain(self.parts.iter().map(|(_, part)| part)) {
             lines.extend(
                 it.nodes.iter().chain(it.inner.iter().map(|[_, inner]| inner)).flat_map(unused_indexes),
