@@ -46,3 +46,10 @@ CREATE TABLE jobs AS SELECT generate_series(1, 5) id;
 WITH a AS MATERIALIZED (SELECT id + 100 id FROM jobs), b AS MATERIALIZED (SELECT id + 200 id FROM jobs)
 SELECT id FROM (SELECT id FROM jobs ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) locked
 UNION ALL SELECT min(id) FROM a UNION ALL SELECT min(id) FROM b ORDER BY 1;
+-- Readers use different columns of one query, and an unread column still raises its error.
+WITH a AS MATERIALIZED (SELECT * FROM embedding) SELECT x.label, y.id FROM a x JOIN a y ON x.id = y.model ORDER BY 2;
+WITH a AS MATERIALIZED (SELECT * FROM embedding), b AS MATERIALIZED (SELECT * FROM a WHERE model = 1 UNION ALL SELECT * FROM a)
+SELECT count(*), (SELECT max(label) FROM a) FROM b;
+WITH a AS MATERIALIZED (SELECT * FROM embedding)
+SELECT id, (SELECT label FROM a WHERE a.id > x.id ORDER BY a.id LIMIT 1) FROM a x ORDER BY 1;
+WITH a AS MATERIALIZED (SELECT *, 1 / (id - 2) AS ratio FROM embedding) SELECT count(id) FROM a;

@@ -90,12 +90,19 @@ def test_long_values_are_fetched_for_the_rows_that_remain(connection) -> None:
         (f"SELECT docs.*, count(tag) AS n {joined} GROUP BY id ORDER BY n DESC LIMIT 10", 10),
         (f"SELECT docs.* {joined} GROUP BY id HAVING sum(tag) * id = 5", 1),
         ("SELECT *, rank() OVER (ORDER BY at) FROM docs ORDER BY id LIMIT 10", 10),
+        ("SELECT * FROM docs ORDER BY meta ->> 'n' LIMIT 10", 10),
     ]:
         plan = plan_of(connection, query)
         assert re.search(rf"FetchColumns: \[docs.body, docs.v\].*rows={rows}\b", plan), plan
         assert not re.search(r"CollectionScan: docs columns=\[[^]]*\b(body|v)\b", plan), plan
     plan = plan_of(connection, f"SELECT count(*) FROM (SELECT docs.*, count(tag) {joined} GROUP BY id) s")
     assert not re.search(r"FetchColumns|CollectionScan: docs columns=\[[^]]*\b(body|v)\b", plan), plan
+
+
+def test_a_materialized_query_reads_only_the_columns_that_its_readers_use(connection) -> None:
+    queries = "WITH a AS MATERIALIZED (SELECT * FROM docs), b AS MATERIALIZED (SELECT * FROM a WHERE at < 5)"
+    plan = plan_of(connection, f"{queries} SELECT id, (SELECT max(at) FROM a) FROM b LIMIT 3")
+    assert set(re.findall(r"CollectionScan: docs columns=\[([^]]*)", plan)) == {"id, at"}, plan
 
 
 def test_samples_and_filtered_windows_fetch_the_vectors_of_their_own_rows(connection) -> None:

@@ -4,6 +4,7 @@ use crate::bm25::{Scorers, is_bm25_score};
 use crate::context::QueryContext;
 use crate::context::{BATCH_ROWS, Statement};
 use crate::logical_passes::late_columns::fetched_late;
+use crate::logical_passes::shared_columns::without_unread_columns;
 use crate::memory::BudgetPool;
 use crate::operators::cancel;
 use crate::optimizer::interruptible::Interruptible;
@@ -127,6 +128,7 @@ impl Engine {
         }
         let plan = bound.as_ref().map_or(plan, |(plan, _)| plan);
         let optimized = crate::logical_passes::optimize(state, plan).map_err(from_datafusion)?;
+        let optimized = without_unread_columns(state, optimized).map_err(from_datafusion)?;
         let optimized = fetched_late(state, optimized).map_err(from_datafusion)?;
         state.query_planner().create_physical_plan(&optimized, state).await.map_err(from_datafusion)
     }

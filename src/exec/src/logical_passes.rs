@@ -9,6 +9,7 @@ mod large_in;
 pub(crate) mod late_columns;
 mod parts_of_values;
 mod passed_columns;
+pub(crate) mod shared_columns;
 mod shared_parts;
 mod vector_views;
 

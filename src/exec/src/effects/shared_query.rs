@@ -62,6 +62,12 @@ pub fn shared_input(plan: &LogicalPlan) -> Option<&LogicalPlan> {
     node.as_any().downcast_ref::<SharedQuery>().map(|it| &it.input)
 }
 
+/// The id and the query of a shared query, unless other plans of the statement may read it too.
+pub(crate) fn shared_in_plan(plan: &LogicalPlan) -> Option<(u64, &LogicalPlan)> {
+    let LogicalPlan::Extension(Extension { node }) = plan else { return None };
+    node.as_any().downcast_ref::<SharedQuery>().filter(|it| !it.spans_plans).map(|it| (it.id, &it.input))
+}
+
 impl UserDefinedLogicalNodeCore for SharedQuery {
     fn name(&self) -> &str {
         SHARED_QUERY

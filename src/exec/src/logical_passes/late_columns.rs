@@ -34,6 +34,8 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{
     Aggregate, Expr, Extension, FetchType, LogicalPlan, Projection, SkipType, Sort, TableScan,
 };
+use quiver_base::ColumnId;
+use quiver_catalog::{Index, IndexMethod};
 use quiver_functions::SAMPLED_BY_SEED;
 use std::sync::Arc;
 
@@ -77,7 +79,7 @@ fn rewritten(node: LogicalPlan, above: Above, statement: &dyn Statement) -> Resu
     let new = match page_of(&node) {
         Some((skipped, rows)) => {
             let is_copied = |path: &[Place<'_>]| {
-                skipped >= SKIPPED_ROWS_MIN || path.iter().any(|it| copies_rows(it.0) || shuffles(it.0))
+                skipped >= SKIPPED_ROWS_MIN || path.iter().any(|it| copies_rows(it.0) || sorts_all_rows(it.0))
             };
             with_fetch(&node, late_columns(&node, rows, is_copied, statement), Order::OfInput)?
         }
@@ -157,16 +159,41 @@ fn is_sample(node: &LogicalPlan) -> bool {
     matches!(input, LogicalPlan::TableScan(_)) && is_random(&filter.predicate)
 }
 
-/// Whether a node sorts by a random key, for which no index and no bound lets the scan skip a row.
-fn shuffles(node: &LogicalPlan) -> bool {
+/// Whether a node sorts by a random or computed key, for which no index and no bound lets the scan skip a row.
+fn sorts_all_rows(node: &LogicalPlan) -> bool {
     let LogicalPlan::Sort(sort) = node else { return false };
-    let Some(key) = sort.expr.first() else { return false };
-    match (sort.input.as_ref(), key.expr.try_as_col()) {
-        (LogicalPlan::Projection(list), Some(key)) => {
-            list.schema.maybe_index_of_column(key).is_some_and(|at| is_random(&list.expr[at]))
+    let Some(first) = sort.expr.first() else { return false };
+    let (key, rows) = match (sort.input.as_ref(), first.expr.try_as_col()) {
+        (LogicalPlan::Projection(list), Some(column)) => {
+            let Some(at) = list.schema.maybe_index_of_column(column) else { return false };
+            (list.expr[at].clone().unalias(), list.input.as_ref())
         }
-        _ => is_random(&key.expr),
-    }
+        (input, _) => (first.expr.clone(), input),
+    };
+    let operands = key.column_refs();
+    let is_computed = key.try_as_col().is_none() && !operands.is_empty();
+    is_random(&key)
+        || is_computed && operands.into_iter().all(|it| is_scanned_in_full(it, rows) == Some(true))
+}
+
+/// Whether an operand of a sort key comes straight from a table in which no index can serve that key or a filter.
+fn is_scanned_in_full(operand: &Column, rows: &LogicalPlan) -> Option<bool> {
+    let path = path_of(rows, rows.schema().maybe_index_of_column(operand)?)?;
+    let (LogicalPlan::TableScan(scan), at) = *path.last()? else { return None };
+    let provider = source_as_provider(&scan.source).ok()?;
+    let table = &provider.downcast_ref::<CollectionTable>()?.table;
+    let id = |name: &str| table.columns.iter().find(|it| !it.dropped && it.name == name).map(|it| it.id);
+    let operand = id(scan.projected_schema.field(at).name())?;
+    let filtered = scan.filters.iter().flat_map(|filter| filter.column_refs());
+    let filtered: Vec<ColumnId> = filtered.map(|column| id(&column.name)).collect::<Option<_>>()?;
+    let may_serve = |index: &Index| {
+        let texts = index.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&index.predicate);
+        let mut read =
+            index.columns.iter().map(|key| key.column).chain(texts.flat_map(|it| it.columns.iter().copied()));
+        read.any(|it| filtered.contains(&it) || it == operand && index.method == IndexMethod::BTree)
+    };
+    let is_limited = path.iter().any(|it| matches!(it.0, LogicalPlan::Limit(_) | LogicalPlan::Sort(_)));
+    Some(!is_limited && !table.indexes.iter().any(may_serve))
 }
 
 /// Whether a node filters the rows of a window, as `row_number() = 1` does.

@@ -30,6 +30,7 @@ use crate::expressions::params::Param;
 use crate::inline::{self, Run};
 use crate::logical_passes::late_columns::fetched_late;
 use crate::logical_passes::optimized;
+use crate::logical_passes::shared_columns::without_unread_columns;
 use crate::recursion::short_recursion;
 use crate::scalar::one_row::projected;
 use crate::scan::CollectionScanExec;
@@ -94,6 +95,7 @@ impl Engine {
         {
             return Ok(None);
         }
+        let optimized = without_unread_columns(state, optimized).map_err(from_datafusion)?;
         let optimized = fetched_late(state, optimized).map_err(from_datafusion)?;
         let mut reusable = ReusablePlan::of(state, optimized, expected).await.map_err(from_datafusion)?;
         let plan = reusable.plan.clone();
