@@ -134,6 +134,18 @@ def test_cursors(run):
     run(work)
 
 
+def test_a_locking_portal_skips_rows_that_its_transaction_has_changed(run):
+    async def work(connection):
+        await connection.execute("CREATE TEMP TABLE queue AS SELECT generate_series(1, 5) AS id")
+        async with connection.transaction():
+            cursor = await connection.cursor("SELECT id FROM queue ORDER BY id FOR UPDATE")
+            assert (await cursor.fetchrow())["id"] == 1
+            await connection.execute("DELETE FROM queue WHERE id = 2; UPDATE queue SET id = 9 WHERE id = 4")
+            assert [row["id"] for row in await cursor.fetch(10)] == [3, 5]
+
+    run(work)
+
+
 def test_copy(run):
     async def work(connection):
         await connection.execute("CREATE TABLE t (id int8, body text, at timestamptz, tags text[], n numeric(12,3))")

@@ -68,7 +68,7 @@ pub use bm25::{IndexScope, bm25_score, is_bm25_score, to_bm25query};
 pub use compile_index::{compile_index, compile_key};
 pub use context::{FilterEncoder, QueryContext, SessionInputs, off_the_runtime};
 pub use correlated::{is_correlated, is_repeatable, is_volatile, outer_columns};
-pub use cursor_rows::{CursorRows, LockedRows};
+pub use cursor_rows::{CursorFetch, CursorRows, LockedRows};
 pub use effects::lock_order::LockOrder;
 pub use effects::lock_rows::{LockReader, LockedScan, lock_rows};
 pub use effects::shared_query::{shared_in_one_plan, shared_input, shared_query};

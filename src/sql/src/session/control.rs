@@ -397,14 +397,15 @@ impl Session {
         let Outcome::Rows { schema, rows, .. } = outcome else {
             return Err(Error::new(SqlState::SYNTAX_ERROR, "a cursor needs a query that returns rows"));
         };
-        let source = RowSource::new(schema, rows, watch);
+        let mut source = RowSource::new(schema, rows, watch);
+        source.locked = locked;
         let keep = match cursor.scroll {
             Some(true) => Keep::All,
             None => Keep::Window,
             Some(false) => Keep::Nothing,
         };
         let read = self.cursor_batches(Vec::new(), self.memory().empty());
-        let rows = ScrollRows::new(source, keep, locked, read);
+        let rows = ScrollRows::new(source, keep, read);
         let portal = Portal {
             columns: Some(rows.schema()),
             state: PortalState::Scroll(rows),

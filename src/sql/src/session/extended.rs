@@ -386,7 +386,8 @@ impl Session {
                 match executed? {
                     Executed { outcome: Outcome::Rows { schema, rows, tag }, watch } => {
                         check_columns(&portal.columns, &schema)?;
-                        let source = RowSource::new(schema, rows, watch);
+                        let mut source = RowSource::new(schema, rows, watch);
+                        source.locked = cursor;
                         self.go_on(conn, portal, source, tag, limit).await
                     }
                     executed => {
@@ -435,7 +436,9 @@ impl Session {
         source.watch.deadline = self.deadline();
         let format = self.row_format(&source.schema, &portal.formats)?;
         self.tell(conn);
+        let fetch = self.begin_fetch(&source);
         let (sent, more) = self.send_rows(conn, &mut source, &format, limit).await?;
+        drop(fetch);
         if more {
             portal.run = self.running.take();
             if let Some(run) = &mut portal.run {

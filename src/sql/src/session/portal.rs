@@ -14,7 +14,7 @@ use quiver_analyzer::context::{CursorPlace, ParamValue};
 use quiver_backends::ListedCursor;
 use quiver_base::{Error, Reservation, Result, SqlState};
 use quiver_cluster::{Parcel, RowRef};
-use quiver_exec::{CursorRows, Rows};
+use quiver_exec::{CursorFetch, Rows};
 use quiver_parser::session_command::Direction;
 use quiver_stat_statements::Run;
 use quiver_wire::connection::Connection;
@@ -93,8 +93,6 @@ pub(crate) struct ScrollRows {
     /// The current row, from 1; 0 is before the first, `rows + 1` after the last.
     position: usize,
     ended: bool,
-    /// The stored rows behind its rows, if it locks them.
-    locked: Option<Arc<CursorRows>>,
     /// The stored row that it has returned last, if it scans one table without locks.
     scanned: Option<RowRef>,
     /// The columns that the client gets.
@@ -108,23 +106,9 @@ impl ScrollRows {
     }
 
     /// The rows of `read`, followed by those of `source`.
-    pub(super) fn new(
-        source: RowSource,
-        keep: Keep,
-        locked: Option<Arc<CursorRows>>,
-        read: CursorBatches,
-    ) -> ScrollRows {
+    pub(super) fn new(source: RowSource, keep: Keep, read: CursorBatches) -> ScrollRows {
         let schema = Arc::new(Schema::new(CursorPlace::visible_columns(&source.schema)));
-        ScrollRows {
-            source,
-            keep,
-            read: Box::new(read),
-            position: 0,
-            ended: false,
-            locked,
-            scanned: None,
-            schema,
-        }
+        ScrollRows { source, keep, read: Box::new(read), position: 0, ended: false, scanned: None, schema }
     }
 
     /// Reads until `rows` rows have been read or the result ends.
@@ -226,7 +210,7 @@ impl Session {
             let PortalState::Scroll(rows) = &portal.state else { return None };
             let position = rows.position.checked_sub(1).filter(|at| *at < rows.read.rows);
             let (locked, scanned) =
-                if portal.is_held() { (None, None) } else { (rows.locked.clone(), rows.scanned) };
+                if portal.is_held() { (None, None) } else { (rows.source.locked.clone(), rows.scanned) };
             Some((name.clone(), CursorPlace { locked, position, scanned }))
         });
         self.calls.cursors.lock().of_session = places.collect();
@@ -252,10 +236,10 @@ impl Session {
             let (scanned, sql) = (cursor.place().scanned, cursor.sql);
             let keep = if cursor.scrolls { Keep::All } else { Keep::Nothing };
             let rest = cursor.rest.map_or(Rows::Batches(Vec::new()), Rows::Stream);
-            let rest = RowSource::new(cursor.columns, rest, Watch::default());
+            let mut rest = RowSource::new(cursor.columns, rest, Watch::default());
+            rest.locked = cursor.locked;
             let batches = cursor.rows.into_iter().map(|(batch, _)| batch).collect();
-            let rows =
-                ScrollRows::new(rest, keep, cursor.locked, self.cursor_batches(batches, cursor.memory));
+            let rows = ScrollRows::new(rest, keep, self.cursor_batches(batches, cursor.memory));
             let rows = ScrollRows { position: cursor.position, scanned, ..rows };
             let portal = Portal {
                 columns: Some(rows.schema()),
@@ -327,6 +311,7 @@ impl Session {
                     _ => return Err(forward_only()),
                 };
                 source.watch.deadline = self.deadline();
+                let _fetch = self.begin_fetch(source);
                 let mut left = skip;
                 while left > 0 {
                     match source.next_guarded(&mut conn.input, &self.info, at_most(left)).await? {
@@ -352,6 +337,11 @@ impl Session {
         }
     }
 
+    /// Makes a locking portal skip the rows that the transaction has changed, until the result is dropped.
+    pub(super) fn begin_fetch(&self, source: &RowSource) -> Option<CursorFetch> {
+        Some(source.locked.clone()?.begin_fetch(self.transaction.txn.as_ref()?.read_view()))
+    }
+
     /// Moves a cursor and returns the fetched rows.
     pub(super) async fn scroll(
         &mut self,
@@ -361,8 +351,7 @@ impl Session {
     ) -> Result<Vec<RecordBatch>> {
         let mut watch = rows.source.watch.clone();
         watch.deadline = self.deadline();
-        let locked = rows.locked.clone().zip(self.transaction.txn.as_ref());
-        let _fetch = locked.map(|(locked, txn)| locked.begin_fetch(txn.read_view()));
+        let _fetch = self.begin_fetch(&rows.source);
         guarded(&mut conn.input, &self.info, &watch, rows.fetch(direction)).await
     }
 

@@ -8,7 +8,7 @@ use datafusion::execution::SendableRecordBatchStream;
 use futures::StreamExt;
 use quiver_backends::SessionInfo;
 use quiver_base::{Error, Result, SqlState};
-use quiver_exec::Rows;
+use quiver_exec::{CursorRows, Rows};
 use quiver_types::encode::{ColumnEncoder, OutputStyle, put_sized};
 use quiver_types::encoding::Encoding;
 use quiver_wire::connection::{Connection, FLUSH_BYTES, Input};
@@ -29,6 +29,8 @@ pub(crate) struct RowSource {
     pending: VecDeque<RecordBatch>,
     /// The cancellation flag that the plan checks.
     pub watch: Watch,
+    /// The stored rows behind its rows, if it locks them as they are fetched.
+    pub locked: Option<Arc<CursorRows>>,
 }
 
 impl RowSource {
@@ -38,12 +40,12 @@ impl RowSource {
             Rows::Batches(batches) => (None, batches.into()),
             Rows::Stream(stream) => (Some(stream), VecDeque::new()),
         };
-        RowSource { schema, stream, pending, watch }
+        RowSource { schema, stream, pending, watch, locked: None }
     }
 
     /// Wraps materialized rows.
     pub(super) fn of_batches(schema: SchemaRef, batches: Vec<RecordBatch>) -> RowSource {
-        RowSource { schema, stream: None, pending: batches.into(), watch: Watch::default() }
+        RowSource { schema, stream: None, pending: batches.into(), watch: Watch::default(), locked: None }
     }
 
     /// Returns the next 1 to `limit` rows, or `None` at the end.
