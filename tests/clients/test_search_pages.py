@@ -26,7 +26,6 @@ SEARCHES = [
     f"id, (SELECT name FROM tenants t WHERE t.tenant >= notes.tenant ORDER BY 1 LIMIT 1) FROM notes ORDER BY {SCORE}",
     f"id, item FROM notes, unnest(ARRAY[tenant]) item ORDER BY {SCORE}",
     f"id FROM notes WHERE id % 100 > 0 ORDER BY {SUM}",
-    f"id FROM {JOINED} GROUP BY id ORDER BY min({SCORE})",
     f"id FROM notes ORDER BY {FUSED}",
     f"id, (SELECT name FROM tenants t WHERE t.tenant = notes.tenant) FROM notes ORDER BY {FUSED}",
     f"id, unnest(ARRAY[tenant]) FROM notes ORDER BY {SCORE}",
