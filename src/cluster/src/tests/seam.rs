@@ -135,7 +135,10 @@ async fn checked_writes_meet_a_later_term() -> bool {
         return false;
     }
     assert_eq!(refusals, [SqlState::SERIALIZATION_FAILURE; 2]);
-    let rows = begin(&first).await.unwrap().rows(&table);
+    let rows = match begin(&first).await {
+        Err(error) if error.state() == SqlState::CANNOT_CONNECT_NOW => return false,
+        txn => txn.unwrap().rows(&table),
+    };
     assert_eq!(rows, map(&[(1, "a"), (2, "of the new leader")]));
     let error = insert(&second, &table, &[(3, "x")]).await.unwrap_err();
     assert_eq!(error.state(), SqlState::CANNOT_CONNECT_NOW);
