@@ -1,4 +1,4 @@
-"""What all Python suites share: their server, the selection of long tests, and the report of skipped tests.
+"""What all Python suites share: their server, the selection of slow and long tests, and the report of skipped tests.
 
 The server is started in the topology that QUIVER_TEST_TOPOLOGY names, unless QUIVER_TEST_DSN names a running one.
 """
@@ -27,14 +27,16 @@ def spare_variants(items):
             yield from (it for it in variants if it is not variants[turn % len(variants)])
 
 
-def beyond_share(items):
-    """The variants that a usual run leaves out of the tests marked `share(N)`, which run with every Nth variant."""
+def beyond_share(items, name):
+    """The variants to leave out of the tests with a marker: all but every Nth if the marker gives a share, and otherwise all."""
     tests = defaultdict(list)
     for item in items:
-        if marker := item.get_closest_marker("share"):
-            tests[item.path, item.originalname, marker.args[0]].append(item)
+        if marker := item.get_closest_marker(name):
+            tests[item.path, item.originalname, marker.args[0] if marker.args else marker.kwargs.get("share")].append(
+                item
+            )
     for (_, _, step), variants in tests.items():
-        yield from (it for at, it in enumerate(variants) if at % step)
+        yield from (it for at, it in enumerate(variants) if not step or at % step)
 
 
 # After `-k`, so that a variant which is asked for by name runs.
@@ -43,7 +45,8 @@ def pytest_collection_modifyitems(config, items):
     if not runs.IS_LONG:
         left_out = {item for item in items if item.get_closest_marker("long")}
         left_out.update(spare_variants(items))
-        left_out.update(beyond_share([item for item in items if item not in left_out]))
+        for marker in ["share", "slow"] if runs.SKIPS_SLOW else ["share"]:
+            left_out.update(beyond_share([item for item in items if item not in left_out], marker))
         config.hook.pytest_deselected(items=[item for item in items if item in left_out])
         items[:] = [item for item in items if item not in left_out]
 

@@ -2,8 +2,9 @@
 
     scripts/test          all lints and a share of every kind of test, with fixed seeds; CI runs this
     scripts/test quick    the Rust lints and the unit tests
+    scripts/test full     the default mode, with the slow tests for which CI has no time
     scripts/test tools    whole applications, migration tools, the console and the deployment files
-    scripts/test long     the tests of the default mode with a new seed and more repetitions
+    scripts/test long     the tests of `full` with a new seed and more repetitions
 
 Clients are installed into Cargo's target directory, and root is not needed. Tests that lack an optional client or root are
 skipped and listed at the end. With CI=true, a skipped test is a failure.
@@ -24,7 +25,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/test", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("mode", nargs="?", default="all", choices=plans.MODES)
+    parser.add_argument("mode", nargs="?", default="default", choices=plans.MODES)
     parser.add_argument("--only", metavar="REGEX", type=re.compile, help="run these steps and those that they need")
     parser.add_argument("--list", action="store_true", help="list the steps instead of running them")
     parser.add_argument("--seed", type=int, help="repeat a long run with the seed that it printed")
@@ -36,12 +37,14 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def set_environment(seed: int | None) -> None:
+def set_environment(mode: str, seed: int | None) -> None:
     """Removes the variables that would point tests at other servers or change their inputs, and sets those of this run."""
     for name in list(os.environ):
         if name.startswith(("QUIVER_", "PG", "AWS_")) and name not in plans.USER_VARIABLES or name == "SLT":
             del os.environ[name]
     os.environ["PROPTEST_RNG_SEED"] = os.environ["PYTHONHASHSEED"] = str(1 if seed is None else seed)
+    if mode == "default":
+        os.environ["QUIVER_SKIP_SLOW"] = "1"
     if seed is not None:
         os.environ.update(QUIVER_LONG="1", QUIVER_SEED=str(seed))
 
@@ -63,7 +66,7 @@ def main() -> int:
     if arguments.mode == "long":
         seed = random.randrange(1 << 30) if arguments.seed is None else arguments.seed
         print(f"To repeat this run: scripts/test long --seed {seed}")
-    set_environment(seed)
+    set_environment(arguments.mode, seed)
     # The steps have process groups of their own, so they must be stopped from here.
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)

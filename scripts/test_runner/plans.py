@@ -25,6 +25,12 @@ PROGRAMS = {
 }
 # `scripts/test tools` runs the tests of dumps that take long.
 SLOW_DUMPS = "test_dumps.py or pginstall18 or pg_dumpall"
+# The default mode leaves out these tests of the server's binary, as it does the Python tests marked `slow`.
+SLOW_SERVER_TESTS = [
+    "sql::files_answer_the_same_when_they_spill",
+    "sql::files_answer_the_same_without_optimizations",
+    "wordnet::the_same_from_a_bucket",
+]
 
 
 def pytest(*arguments: str, workers: int = 1, venv: Path = VENV, **env: str) -> Callable[[Runner], None]:
@@ -59,7 +65,7 @@ def test_units(runner: Runner) -> None:
 
 
 def test_server(runner: Runner) -> None:
-    arguments = []
+    arguments = [f"--skip={name}" for name in SLOW_SERVER_TESTS if os.environ.get("QUIVER_SKIP_SLOW")]
     if not shutil.which("openssl") or not clients.psql_has_tls():
         runner.skip("the tests of TLS", "needs openssl and psql (apt-get install openssl postgresql-client)")
         arguments += ["--skip", "tls::"]
@@ -174,7 +180,8 @@ def limited(steps: list[Step], minutes_max: int) -> list[Step]:
 
 MODES: dict[str, Callable[[], list[Step]]] = {
     # A test that hangs must fail, with its output, before CI gives up on the whole run.
-    "all": lambda: [FORMAT, PACKAGES, CLIENTS, *LINTS, *limited(tests(), 65)],
+    "default": lambda: [FORMAT, PACKAGES, CLIENTS, *LINTS, *limited(tests(), 45)],
+    "full": lambda: [FORMAT, PACKAGES, CLIENTS, *LINTS, *limited(tests(), 90)],
     "quick": lambda: [FORMAT, BUILD, UNITS],
     "tools": tools,
     "long": lambda: [PACKAGES, CLIENTS, *limited(tests(), 240)],

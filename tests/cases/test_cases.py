@@ -21,10 +21,10 @@ SLOW_WITHOUT_OPTIMIZATIONS = {
 
 
 def is_in_this_run(name: str) -> bool:
-    """Without optimizations, a usual run has half of the quick cases. A checksum selects them, so a new case moves no other."""
+    """Without optimizations, a usual run has a share of the quick cases. A checksum selects them, so a new case moves no other."""
     if runs.IS_LONG or os.environ.get("QUIVER_TEST_TOPOLOGY") != "unoptimized":
         return True
-    return name not in SLOW_WITHOUT_OPTIMIZATIONS and zlib.crc32(name.encode()) % 2 == 0
+    return name not in SLOW_WITHOUT_OPTIMIZATIONS and zlib.crc32(name.encode()) % (10 if runs.SKIPS_SLOW else 2) == 0
 
 
 @pytest.mark.parametrize("name", sorted(path.stem for path in HERE.glob("*.sql") if is_in_this_run(path.stem)))

@@ -26,6 +26,7 @@ def connection(server):
         yield connection
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize("tail", ["", " AND v <-> '[70,1]' < 1e9"], ids=["", "and a distance"])
 @pytest.mark.parametrize("count", [100, 1000, 5000])
 @pytest.mark.parametrize("column", ["id", "k"])

@@ -200,6 +200,7 @@ def test_upgrade_and_downgrade_with_autogenerate(config, connection):
     assert connection.scalar(sa.text("SELECT count(*) FROM alembic_version")) == 0
 
 
+@pytest.mark.slow
 def test_a_migration_of_everything_leaves_no_difference(config, connection):
     config.attributes["metadata"] = whole_schema()
     alembic.command.revision(config, message="everything", autogenerate=True, rev_id="a1")
@@ -213,6 +214,7 @@ def test_a_migration_of_everything_leaves_no_difference(config, connection):
     assert sa.inspect(connection).get_table_names() == ["alembic_version"]
 
 
+@pytest.mark.slow
 def test_changed_types_and_defaults_are_seen(config, connection):
     whole_schema().create_all(connection)
     changed = whole_schema()

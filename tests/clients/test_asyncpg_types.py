@@ -38,6 +38,7 @@ def run(server):
     return runner
 
 
+@pytest.mark.slow
 @every_vector
 def test_unregistered_types_are_text(run, kind, first, second):
     async def work(connection):
@@ -57,6 +58,7 @@ def test_unregistered_types_are_text(run, kind, first, second):
     run(work)
 
 
+@pytest.mark.slow(share=2)
 @every_vector
 def test_arrays_of_unregistered_types(run, kind, first, second):
     async def work(connection):

@@ -163,6 +163,7 @@ def test_missing_and_damaged_objects_are_named(tmp_path: pathlib.Path) -> None:
     assert again.returncode != 0 and "is not empty" in again.stderr
 
 
+@pytest.mark.slow
 def test_a_later_backup_deletes_what_a_crash_has_left(tmp_path: pathlib.Path) -> None:
     place = tmp_path / "place"
 
@@ -199,6 +200,7 @@ def test_a_later_backup_deletes_what_a_crash_has_left(tmp_path: pathlib.Path) ->
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.slow
 def test_a_backup_is_of_one_moment_while_others_write(tmp_path: pathlib.Path) -> None:
     """Money moves between accounts, and each writer counts: sums stay, and no number is missing below another."""
     place, stop = tmp_path / "place", threading.Event()
@@ -271,6 +273,7 @@ def test_replaced_objects_go_once_they_are_archived(tmp_path: pathlib.Path) -> N
         waiting.until("one file is left", lambda: len(list(data.glob("objects/shards/**/data-*.parquet"))) == 1)
 
 
+@pytest.mark.slow
 def test_moments_of_an_outage_are_told(tmp_path: pathlib.Path) -> None:
     """Changes whose times nobody knows any more are neither left out nor taken in without a word."""
     place, away = tmp_path / "place", tmp_path / "away"
@@ -374,6 +377,7 @@ def test_a_column_of_a_row_type_is_restored_while_its_table_has_the_same_columns
             db.execute("ALTER TABLE orders DROP COLUMN item")
 
 
+@pytest.mark.slow
 def test_rows_that_have_expired_since_are_restored_with_a_suspended_time_to_live(tmp_path: pathlib.Path) -> None:
     place = tmp_path / "place"
     with connected(tmp_path / "data") as db:

@@ -21,6 +21,7 @@ def index_size(db: psycopg.Connection) -> int:
     return db.execute("SELECT pg_relation_size('words')").fetchone()[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", ["shards = 1", "shards = 2, partition_key = tenant"])
 def test_scores_follow_writes_and_do_not_change_with_merges(db: psycopg.Connection, options: str) -> None:
     db.execute("CREATE SEQUENCE tenants MINVALUE 0 MAXVALUE 5 CYCLE")
@@ -106,6 +107,7 @@ def test_statistics_are_those_of_all_partitions(db: psycopg.Connection) -> None:
     bm25.check(db)
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize(("key", "condition"), [("(body || ' baka')", "true"), ("items", "true"), ("body", "id > 700")])
 def test_expressions_arrays_and_partial_indexes(db: psycopg.Connection, key: str, condition: str) -> None:
     items = "items text[] GENERATED ALWAYS AS (string_to_array(body, ' ', 'baka')) STORED"
@@ -158,6 +160,7 @@ def test_rrf_knows_a_score_wherever_it_is_computed(small):
         assert ids(small, f"{query} ORDER BY 1 LIMIT 3") == [-0.5, 0, 0], query
 
 
+@pytest.mark.slow
 def test_a_deep_expression_fits_the_stacks_of_other_threads(small):
     deep = "body" + " || body" * 950
     assert ids(small, f"SELECT id FROM docs WHERE {deep} <> '' ORDER BY rrf(body <@> 'cat', v <-> '[9]') LIMIT 1") == [

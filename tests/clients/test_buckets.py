@@ -129,6 +129,7 @@ def test_the_log_does_not_wait_for_objects(tmp_path, bucket):
     assert restored(tmp_path / "earlier", "--to", moment) == before
 
 
+@pytest.mark.slow
 def test_an_outage_shows_and_stops_no_writer(tmp_path, bucket):
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
         node.wait_archived()
@@ -162,6 +163,7 @@ def test_writers_wait_for_an_archive_that_is_slower_than_they_are(tmp_path, buck
     assert restored(tmp_path / "restored", "--to", "latest") == state
 
 
+@pytest.mark.slow
 def test_an_append_only_bucket_takes_backups_and_the_log(tmp_path, bucket):
     bucket.is_append_only = True
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
@@ -177,6 +179,7 @@ def test_an_append_only_bucket_takes_backups_and_the_log(tmp_path, bucket):
     assert not [request for request in bucket.requests if request.kind == "DELETE"]
 
 
+@pytest.mark.slow
 def test_a_restore_lists_only_the_log_behind_its_backup(tmp_path, bucket):
     bucket.page = 2
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
@@ -199,6 +202,7 @@ def test_a_restore_lists_only_the_log_behind_its_backup(tmp_path, bucket):
     assert restored(tmp_path / "first", "--backup", first, "--to", "latest") == state
 
 
+@pytest.mark.slow
 def test_retention_deletes_what_no_kept_backup_needs(tmp_path, bucket):
     with started(tmp_path / "data", "--archive", ARCHIVE, "--archive-retention", "2s") as node:
         node.insert(0, 100)
@@ -223,6 +227,7 @@ def test_retention_deletes_what_no_kept_backup_needs(tmp_path, bucket):
         assert restored(tmp_path / backup, "--backup", backup, "--to", "latest") == state
 
 
+@pytest.mark.slow
 def test_retention_deletes_although_backups_fail(tmp_path, bucket):
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
         node.wait_archived()
@@ -246,6 +251,7 @@ def test_a_failed_backup_deletes_its_own_files(tmp_path, bucket):
         assert bucket.stored() == stored
 
 
+@pytest.mark.slow
 def test_credentials_in_urls_are_neither_shown_nor_stored(tmp_path, bucket):
     urls = ["s3://bucket/a?key=hush", "s3://key:hu/sh-hush@bucket/a", "https://127.0.0.1/a?sig=hush"]
     shown = []
@@ -278,6 +284,7 @@ def test_credentials_in_urls_are_neither_shown_nor_stored(tmp_path, bucket):
     assert not bucket.stored()
 
 
+@pytest.mark.slow
 def test_a_cold_table_warms_although_every_statement_times_out(tmp_path, bucket):
     options = ["--object-store", "s3://bucket/data"]
     with started(tmp_path / "data", *options) as node:
@@ -306,6 +313,7 @@ def test_a_cold_table_warms_although_every_statement_times_out(tmp_path, bucket)
     assert sum(request.size for request in bucket.requests if request.key.endswith(".parquet")) == size
 
 
+@pytest.mark.slow
 def test_the_log_outlasts_restarts_while_the_archive_is_down(tmp_path, bucket):
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
         node.wait_archived()
@@ -351,6 +359,7 @@ def test_a_damaged_cached_file_does_not_reach_the_bucket(tmp_path, bucket):
             node.one("SELECT quiver.verify_objects()")
 
 
+@pytest.mark.slow
 def test_cold_reads_hedge_a_stalled_request_and_hide_a_refusal(tmp_path, bucket):
     options, released, gets = ["--object-store", "s3://bucket/data"], threading.Event(), itertools.count()
     with started(tmp_path / "data", *options) as node:

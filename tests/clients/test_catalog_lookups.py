@@ -126,6 +126,7 @@ def without_lookups(connection, query):
     return found
 
 
+@pytest.mark.slow(share=9)
 @pytest.mark.parametrize("relation", INDEXED)
 def test_a_lookup_finds_every_row_with_its_key(connection, relation):
     scan = connection.execute(f"SELECT * FROM {relation}")
@@ -143,6 +144,7 @@ def test_a_lookup_finds_every_row_with_its_key(connection, relation):
             assert found == [row for row in everything if row[at] == key], (column, key)
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("query", ABOUT_ONE_TABLE)
 def test_repeated_executions_return_the_rows_of_whole_scans(connection, query):
     expected = {name: without_lookups(connection, query.format(f"'{name}'")) for name in ["doc", "acc", "names"]}

@@ -71,6 +71,7 @@ def nearest(near, passes=True, k=10):
     return ids[np.linalg.norm(VECTORS[ids] - VECTORS[near] - 0.5, axis=1).argsort()[:k]].tolist()
 
 
+@pytest.mark.slow
 def test_searches_find_the_nearest_rows_without_the_graph(start, bucket):
     with start(*SMALL_CACHE) as db:
         search(db, 1)
@@ -131,6 +132,7 @@ def test_new_keys_are_checked_without_the_key_files(start, bucket):
         assert 0 < fetched(bucket, ".key") < stored(bucket, ".key") / 4
 
 
+@pytest.mark.slow
 def test_concurrent_searches_share_their_fetches(start, bucket, monkeypatch):
     with start(*SMALL_CACHE) as db:
         expected, alone = search(db, 1), fetched(bucket, ".lists")
@@ -218,6 +220,7 @@ def test_vectors_are_stored_once_and_other_programs_can_read_them(start, bucket)
     assert table["v"].to_pylist() == [None if IS_NULL[id] else VECTORS[id].tolist() for id in ids]
 
 
+@pytest.mark.slow
 def test_a_filtered_search_fetches_its_rows_together_with_their_vectors(start, bucket, monkeypatch):
     with start(*SMALL_CACHE) as db:
         assert not [it for it in bucket.requests if it.kind == "LIST" and "/shards" in it.key]
@@ -238,6 +241,7 @@ def test_a_clone_shares_the_cold_lists_and_the_vectors(start, bucket):
         assert fetched(bucket, ".hnsw") == 0
 
 
+@pytest.mark.slow
 def test_a_cold_table_is_rewritten_and_its_lists_go_with_the_index(start, bucket):
     # This changes the table, so it comes last.
     with start(*SMALL_CACHE) as db:

@@ -113,6 +113,7 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
         yield store
 
 
+@pytest.mark.slow
 def test_answers_are_those_of_a_warm_node(store: Store) -> None:
     # Frequent restarts keep the files from being promoted.
     for first in range(runs.sized(2, 5)):
@@ -122,6 +123,7 @@ def test_answers_are_those_of_a_warm_node(store: Store) -> None:
         assert sum(nodes.file_sizes(store.bucket.folder.parent / "data/cache").values()) <= 1 << 20
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("table", ["t", "clone"])
 def test_a_selective_statement_reads_a_small_part_of_its_index_once(store: Store, table: str) -> None:
     with store.start(*SMALL_CACHE) as db:
@@ -156,6 +158,7 @@ def test_damage_is_an_error_that_is_not_cached(store: Store, monkeypatch: pytest
             store.check(db, sql)
 
 
+@pytest.mark.slow
 def test_hot_indexes_are_downloaded(store: Store) -> None:
     with store.start() as db:
 

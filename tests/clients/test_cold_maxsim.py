@@ -22,6 +22,7 @@ def literal(vectors):
     return "{" + ",".join(f'"{vector.tolist()}"' for vector in vectors) + "}"
 
 
+@pytest.mark.slow
 def test_first_searches_read_a_part_of_the_index_and_find_the_best_rows(tmp_path):
     # Frequent words recur in many documents, so their centroids alone cannot order the rows.
     vocabulary, share = unit(DICE.standard_normal((WORDS, DIM))), 1 / np.arange(3, WORDS + 3)

@@ -57,6 +57,7 @@ def run(files: pathlib.Path, command: list[str], **variables: str) -> subprocess
     )
 
 
+@pytest.mark.slow
 @pytest.mark.share(2)
 @pytest.mark.parametrize(
     ("kind", "options", "failure"),

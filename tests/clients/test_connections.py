@@ -47,6 +47,7 @@ def start(tmp_path) -> Iterator[Callable[..., Started]]:
         server.process.wait()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [signal.SIGTERM, signal.SIGINT])
 def test_a_second_signal_ends_the_server_whatever_runs(start, first):
     server = start()
@@ -121,6 +122,7 @@ def subject(port: int) -> str:
     return found[1] if found else ""
 
 
+@pytest.mark.slow
 @needs.program("openssl")
 def test_renewed_certificates_count_without_a_restart(start, tmp_path):
     certificate(tmp_path, "first")
@@ -187,6 +189,7 @@ def test_a_slow_statement_leaves_a_line_in_the_log(start):
     assert all(float(ms) >= 300 for ms in re.findall(r"duration: ([\d.]+) ms", log)), log
 
 
+@pytest.mark.slow
 def test_a_transaction_has_a_time_limit(server, admin):
     with psycopg.connect(server.url()) as connection:
         connection.execute("SET transaction_timeout = '2s'")

@@ -62,6 +62,7 @@ def last_rows(connection, statements):
     return [connection.execute(sql) for sql in statements.split("; ")][-1].fetchall()
 
 
+@pytest.mark.slow(share=5)
 @pytest.mark.parametrize("kind", DEFINITIONS)
 @pytest.mark.parametrize("case", CHANGES, ids=lambda case: case[1])
 def test_a_change_follows_an_uncommitted_definition(admin, race, kind, case):
@@ -70,6 +71,7 @@ def test_a_change_follows_an_uncommitted_definition(admin, race, kind, case):
     assert last_rows(admin, evaluate) == [(True,)]
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("kind", ["view", "materialized view"])
 @pytest.mark.parametrize("case", CHANGES, ids=lambda case: case[1])
 def test_a_definition_is_resolved_again_after_an_uncommitted_change(admin, race, kind, case):

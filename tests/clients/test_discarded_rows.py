@@ -50,6 +50,7 @@ def rows_by_index(connection: psycopg.Connection, query: str) -> int:
     return round(sum(float(count) * (1000 if thousands else 1) for count, thousands in counts))
 
 
+@pytest.mark.slow
 def test_the_pages_of_a_cached_plan_are_slices_of_the_whole_result(connection) -> None:
     dice = random.Random(1)
     connection.execute("UPDATE docs SET at = at + 1, body = upper(body) WHERE id % 50 = 0")
@@ -83,6 +84,7 @@ def test_few_rows_are_read(connection) -> None:
         assert 0 < rows_by_index(connection, query) <= most, plan_of(connection, query)
 
 
+@pytest.mark.slow
 def test_long_values_are_fetched_for_the_rows_that_remain(connection) -> None:
     joined = "FROM docs LEFT JOIN tags ON doc = id"
     for query, rows in [
@@ -105,6 +107,7 @@ def test_a_materialized_query_reads_only_the_columns_that_its_readers_use(connec
     assert set(re.findall(r"CollectionScan: docs columns=\[([^]]*)", plan)) == {"id, at"}, plan
 
 
+@pytest.mark.slow
 def test_samples_and_filtered_windows_fetch_the_vectors_of_their_own_rows(connection) -> None:
     connection.execute("UPDATE docs SET at = at + 1 WHERE id % 50 = 0")
     numbered = "(SELECT *, row_number() OVER (PARTITION BY id % 30 ORDER BY at + 0, id) AS n FROM docs) s"

@@ -53,6 +53,7 @@ def sales():
     )
 
 
+@pytest.mark.slow
 def test_vectors_there_and_back():
     Item.objects.create(
         name="one", embedding=[1, 2.5, -3], half=[1, 2.5, -3], sparse=SparseVector({1: 0.5}, 5), bits="1010"
@@ -66,6 +67,7 @@ def test_vectors_there_and_back():
     assert item.embedding is None and item.half == [1, 2.5, -3]
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.share(3)
 @pytest.mark.parametrize(
     "distance, column, to, wanted",
@@ -117,6 +119,7 @@ def test_averages_and_sums_of_vectors(items):
     ]
 
 
+@pytest.mark.slow
 def test_every_field_there_and_back():
     key = uuid.uuid4()
     moment = dt.datetime(2024, 7, 1, 12, 30, 15, 123456, tzinfo=UTC)
@@ -153,6 +156,7 @@ def test_every_field_there_and_back():
     assert (record.integer, record.scores, record.span, record.document, record.tags) == (None, None, None, {}, [])
 
 
+@pytest.mark.slow
 def test_json_lookups():
     for n, document in enumerate(
         [{"kind": "a", "n": 1, "in": {"x": [10, 20]}}, {"kind": "b", "n": 2}, {"kind": None}, {}, {"n": "2"}]
@@ -183,6 +187,7 @@ def test_json_lookups():
     assert [(row["k"], row["n"]) for row in grouped] == [("a", 1), ("b", 1), (None, 3)]
 
 
+@pytest.mark.slow
 def test_array_lookups():
     for n, (tags, scores) in enumerate([(["a", "b"], [1, 2]), (["b"], []), ([], None), (["c", "b", "a"], [5, None, 7])]):
         Record.objects.create(small=n, tags=tags, scores=scores)
@@ -203,6 +208,7 @@ def test_array_lookups():
     assert found == {"all": [3, 2, 1, 0], "titles": "new"}
 
 
+@pytest.mark.slow
 def test_text_lookups(items):
     Item.objects.create(name="Größe_50%", category="z")
 
@@ -221,6 +227,7 @@ def test_text_lookups(items):
     assert names(category__contains=F("name")) == []
 
 
+@pytest.mark.slow
 def test_times_and_zones():
     Record.objects.create(small=1, title="1", moment=dt.datetime(2024, 3, 31, 0, 30, tzinfo=UTC))
     Record.objects.create(small=2, title="2", moment=dt.datetime(2024, 3, 31, 22, 30, tzinfo=UTC))
@@ -320,6 +327,7 @@ def test_windows(sales):
     assert sorted(firsts.values_list("region", flat=True)) == ["north", "south", "west"]
 
 
+@pytest.mark.slow
 def test_subqueries(sales):
     newest = Sale.objects.filter(region=OuterRef("region")).order_by("-day")
     rows = Sale.objects.annotate(last=Subquery(newest.values("amount")[:1])).order_by("pk")
@@ -335,6 +343,7 @@ def test_subqueries(sales):
     assert Sale.objects.filter(pk=Subquery(Sale.objects.order_by("-amount").values("pk")[:1])).get().quantity == 10
 
 
+@pytest.mark.slow
 def test_combined_queries(sales):
     north, cheap = Sale.objects.filter(region="north"), Sale.objects.filter(amount__lt=6)
     assert north.union(cheap).count() == 4
@@ -379,6 +388,7 @@ def test_functions(items):
     )  # fmt: skip
 
 
+@pytest.mark.slow
 def test_creating_and_updating(items):
     item, created = Item.objects.get_or_create(name="e", defaults={"stock": 9, "embedding": [3, 3, 3]})
     assert created and item.embedding == [3, 3, 3]
@@ -403,6 +413,7 @@ def test_creating_and_updating(items):
     assert caught.value.__cause__.sqlstate == "23514"
 
 
+@pytest.mark.slow
 def test_bulk(items):
     made = Item.objects.bulk_create([Item(name=str(n), stock=n, embedding=[n, n, n]) for n in range(500)], batch_size=120)
     assert len({item.pk for item in made}) == 500 and all(item.pk for item in made)
@@ -426,6 +437,7 @@ def test_bulk(items):
     assert Item.objects.get(pk=moved[1].pk).embedding is None
 
 
+@pytest.mark.slow
 def test_composite_keys():
     Seat.objects.bulk_create([Seat(row=row, number=number) for row in "AB" for number in (1, 2)])
     seat = Seat.objects.get(pk=("A", 2))

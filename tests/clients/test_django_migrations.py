@@ -44,12 +44,14 @@ def old_models(connection):
     return MigrationExecutor(connection).loader.project_state(("shelf", "0001_initial")).apps
 
 
+@pytest.mark.slow
 def test_the_migrations_lead_to_the_models(schema):
     out = io.StringIO()
     call_command("makemigrations", check=True, dry_run=True, stdout=out)
     assert out.getvalue() == "No changes detected\n"
 
 
+@pytest.mark.slow
 def test_there_and_back_with_rows(alias, connection):
     assert "Applying shelf.0001_initial... OK" in migrate(alias, "0001")
     apps = old_models(connection)
@@ -81,6 +83,7 @@ def test_there_and_back_with_rows(alias, connection):
         assert cursor.fetchone() == (0,)
 
 
+@pytest.mark.slow
 def test_what_is_applied(alias, connection):
     migrate(alias, "0002")
     out = io.StringIO()
@@ -90,6 +93,7 @@ def test_what_is_applied(alias, connection):
     assert "No migrations to apply." in migrate(alias)
 
 
+@pytest.mark.slow
 def test_columns_and_comments(connection, schema):
     assert tables(connection) == TABLES
     found = columns(connection, "shelf_record")
@@ -141,6 +145,7 @@ def test_indexes_and_constraints(connection, schema):
     assert found["record_title_day"]["unique"] and found["record_title_day"]["columns"] == ["title", "day"]
 
 
+@pytest.mark.slow
 def test_inspectdb(alias, schema):
     out = io.StringIO()
     call_command("inspectdb", database=alias, stdout=out)
@@ -162,6 +167,7 @@ def test_inspectdb(alias, schema):
     assert out.getvalue().count("class ") == 2 * len(TABLES)
 
 
+@pytest.mark.slow
 def test_a_migration_that_fails_leaves_nothing(connection, schema):
     with pytest.raises(ProgrammingError), connection.schema_editor() as editor:
         editor.remove_index(Item, HnswIndex(name="item_embedding_l2", fields=["embedding"], opclasses=["vector_l2_ops"]))
@@ -171,6 +177,7 @@ def test_a_migration_that_fails_leaves_nothing(connection, schema):
     assert "two" not in constraints(connection, "shelf_item")
 
 
+@pytest.mark.slow
 def test_constraints_over_rows_that_break_them(alias, connection):
     migrate(alias, "0001")
     items = old_models(connection).get_model("shelf", "Item").objects
@@ -190,6 +197,7 @@ def test_constraints_over_rows_that_break_them(alias, connection):
     assert set(Item.objects.values_list("name", "stock")) == {("one", 3), ("other", 3)}
 
 
+@pytest.mark.slow
 def test_flush_and_sequences(alias, schema):
     first = Item.objects.create(name="a")
     Item.objects.create(name="b")
@@ -201,6 +209,7 @@ def test_flush_and_sequences(alias, schema):
     assert "setval(pg_get_serial_sequence('\"shelf_item\"','id')" in out.getvalue()
 
 
+@pytest.mark.slow
 def test_dumpdata_and_loaddata(alias, schema, tmp_path):
     Item.objects.create(name="a", embedding=[1, 2, 3], half=[1, 2, 3], bits="1010")
     file = tmp_path / "items.json"

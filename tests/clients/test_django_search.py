@@ -23,6 +23,7 @@ def found(text, **options):
     return sorted(matching.values_list("name", flat=True))
 
 
+@pytest.mark.slow
 def test_kinds_of_queries():
     assert found("cat") == ["pet food", "sleeping cats"]
     assert found("cats sleep", search_type="phrase") == []
@@ -42,6 +43,7 @@ def test_ranks_and_headlines():
     assert Item.objects.annotate(rank=dense).order_by("-rank").first().name == "pet food"
 
 
+@pytest.mark.slow
 def test_an_index_of_words(request):
     with request.getfixturevalue("connection").schema_editor() as editor:
         editor.add_index(Item, GinIndex(WORDS, name="item_words"))

@@ -97,6 +97,7 @@ def test_row_locks(alias, server):
         Item.objects.select_for_update().get(name="a")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("inside", [False, True], ids=["autocommit", "atomic"])
 def test_server_side_cursors(alias, connection, inside):
     Item.objects.bulk_create(Item(name=str(n), stock=n, embedding=[n, 0, 0]) for n in range(1000))
@@ -141,6 +142,7 @@ def test_raw_cursors(connection):
         assert cursor.fetchone() == (4,)
 
 
+@pytest.mark.slow
 def test_errors(connection):
     for statement, kind, state in [
         ("SELECT * FROM missing", ProgrammingError, "42P01"),

@@ -36,6 +36,7 @@ def db(tmp_path):
         yield connection
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize(
     "copy", ["RESTORE TABLE t FROM '{place}/backup' AS c", "CREATE TABLE c CLONE t AS OF SYSTEM TIME '{then}'"]
 )
@@ -62,6 +63,7 @@ def test_dropped_objects_are_reported(db, tmp_path):
         db.execute(f"RESTORE TABLE t FROM '{tmp_path}/backup' AS c")
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("time", ["", "AS OF SYSTEM TIME '{then}'"], ids=["present", "past"])
 def test_definitions_of_a_clone_name_the_copies_of_owned_sequences(db, time):
     db.execute("""

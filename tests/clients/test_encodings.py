@@ -41,6 +41,7 @@ def connect(server):
         connection.close()
 
 
+@pytest.mark.slow(share=3)
 @pytest.mark.parametrize("encoding", SAMPLES)
 def test_text_comes_and_goes_in_the_clients_encoding(connect, encoding):
     text = SAMPLES[encoding]
@@ -66,6 +67,7 @@ def test_text_comes_and_goes_in_the_clients_encoding(connect, encoding):
     assert connect("UTF8").execute("SELECT count(DISTINCT word), min(word) FROM words").fetchone() == (1, text)
 
 
+@pytest.mark.slow(share=3)
 @pytest.mark.parametrize("encoding", SAMPLES)
 @pytest.mark.parametrize("form", ["text", "csv"])
 def test_copy_is_in_the_clients_encoding_or_a_given_one(connect, encoding, form):

@@ -128,6 +128,7 @@ def agree(connection, query, values):
     return bool(expected)
 
 
+@pytest.mark.slow
 @pytest.mark.share(2)
 def test_conditions(tables):
     chance, found = random.Random(runs.SEED + 1), 0
@@ -139,6 +140,7 @@ def test_conditions(tables):
     assert found > ROUNDS
 
 
+@pytest.mark.slow
 def test_first_rows_by_rank(tables):
     chance, found = random.Random(runs.SEED + 2), 0
     for _ in range(ROUNDS):

@@ -45,6 +45,7 @@ def chunks(server, request):
         db.execute("DROP TABLE chunks, plain")
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize("query", QUERIES)
 def test_the_index_finds_the_best_groups(chunks, query):
     assert "index=chunks_v" in str(chunks.execute(f"EXPLAIN {query}").fetchall())

@@ -106,6 +106,7 @@ def check(db: psycopg.Connection, query: str, given: dict[str, str], scores: dic
     assert found == [(id, scores[id]) for id in dict(found)], (query, given)
 
 
+@pytest.mark.slow
 @pytest.mark.share(2)
 @pytest.mark.parametrize("table", TABLES)
 def test_searches_equal_sorts(db: psycopg.Connection, table: str) -> None:
@@ -197,6 +198,7 @@ def reader(db: psycopg.Connection) -> Iterator[None]:
     db.execute("DROP ROLE hybrid_reader")
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.usefixtures("reader")
 @pytest.mark.parametrize(
     "policy", ["= current_setting('app.tenant')::int", "IN (SELECT current_setting('app.tenant')::int)"]
@@ -259,6 +261,7 @@ def test_a_stable_function_filters_the_searches_of_a_fusion(db: psycopg.Connecti
     db.execute("DROP FUNCTION may_read")
 
 
+@pytest.mark.slow
 def test_an_ordered_index_serves_a_key_of_a_fusion(db: psycopg.Connection) -> None:
     create(db)
     db.execute("ALTER TABLE docs ADD votes int, ADD at timestamptz, ADD weight float8")

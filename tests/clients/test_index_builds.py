@@ -153,6 +153,7 @@ def test_an_index_that_is_gone_before_the_commit_is_not_waited_for(connection, i
     assert (index_bytes(connection), warnings) == (None, [])
 
 
+@pytest.mark.slow(share=3)
 @every_transaction
 def test_a_cancel_undoes_a_transaction_that_only_adds_indexes(admin, connection, many_items, run):
     statements = ["CREATE INDEX other ON items (id)", SLOW_HNSW]
@@ -164,6 +165,7 @@ def test_a_cancel_undoes_a_transaction_that_only_adds_indexes(admin, connection,
     assert connection.execute("SELECT indexname FROM pg_indexes WHERE tablename = 'items'").fetchall() == []
 
 
+@pytest.mark.slow(share=3)
 @every_transaction
 def test_a_cancel_does_not_fail_a_transaction_whose_rows_are_committed(admin, connection, many_items, run):
     warnings = collect_warnings(connection)
@@ -183,6 +185,7 @@ def test_a_timeout_undoes_the_index_and_the_settings_of_its_transaction(connecti
     assert connection.execute("SHOW application_name").fetchone() != ("undone",)
 
 
+@pytest.mark.slow
 def test_a_timeout_does_not_fail_a_transaction_whose_rows_are_committed(connection, many_items):
     warnings = collect_warnings(connection)
     # The timeout has to leave room for the commit, which comes before the build.

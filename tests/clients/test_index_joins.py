@@ -117,6 +117,7 @@ def connection(server, request) -> Iterator[psycopg.Connection]:
         connection.execute("DROP TABLE items, asked, owners, regions")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("connection", runs.sized([3], [1, 3]), indirect=True)
 def test_answers_do_not_depend_on_the_join_method(connection: psycopg.Connection) -> None:
     queries = [form.format(on=on) for form in FORMS for on in CONDITIONS] + OTHERS
@@ -129,6 +130,7 @@ def test_answers_do_not_depend_on_the_join_method(connection: psycopg.Connection
         assert collections.Counter(found) == collections.Counter(rows), (query, n)
 
 
+@pytest.mark.slow(share=2)
 def test_stacked_projections_do_not_multiply_the_plan(connection: psycopg.Connection) -> None:
     query = "SELECT id, code AS x FROM items"
     for _ in range(12):
@@ -145,6 +147,7 @@ def rows_read(connection: psycopg.Connection, statement: str) -> int:
     return sum(map(int, re.findall(r"CollectionScan: items .*rows=(\d+)", plan)))
 
 
+@pytest.mark.slow
 def test_few_rows_are_read(connection: psycopg.Connection) -> None:
     statements = [f"SELECT * FROM asked a JOIN items i ON {on} WHERE a.id < 34".replace("%%", "%") for on in INDEXED]
     statements += [
@@ -164,6 +167,7 @@ def test_few_rows_are_read(connection: psycopg.Connection) -> None:
         assert "IndexJoin" in str(connection.execute(f"EXPLAIN {statement}").fetchall()), statement
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize("few", ["generate_series(1, 10)", "unnest(ARRAY[1, 2, 3])"])
 def test_a_function_with_few_rows_is_the_build_side(connection: psycopg.Connection, few: str) -> None:
     statement = f"SELECT count(*) FROM items JOIN {few} x(k) ON length(name) = k"
@@ -171,6 +175,7 @@ def test_a_function_with_few_rows_is_the_build_side(connection: psycopg.Connecti
     assert "CollectionScan" in lines[-1], lines
 
 
+@pytest.mark.slow(share=2)
 def test_a_page_in_the_order_of_the_join_key_uses_both_primary_keys(connection: psycopg.Connection) -> None:
     connection.execute("CREATE TABLE wide (id bigint PRIMARY KEY); INSERT INTO wide SELECT generate_series(1, 30000)")
     ids = sorted((row[0] for row in connection.execute("SELECT id FROM items")), reverse=True)
@@ -182,6 +187,7 @@ def test_a_page_in_the_order_of_the_join_key_uses_both_primary_keys(connection: 
         assert [row[0] for row in rows] == [key for key in ids if key < below][:20]
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("deferral", ["", "DEFERRABLE INITIALLY DEFERRED"])
 def test_a_key_with_many_deleted_versions(admin: psycopg.Connection, deferral: str) -> None:
     admin.execute(f"CREATE TABLE counters (id int PRIMARY KEY {deferral}, n int)")

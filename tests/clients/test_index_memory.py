@@ -41,6 +41,7 @@ LONG_SPARSE = "{" + ",".join(f"{at}:1" for at in range(1, 901)) + "}/1000"
 TOKENS = "ARRAY(SELECT ARRAY[sin(n + i), cos(n * i), sin(n - 2.5 * i)]::vector FROM generate_series(1, 500) i)"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "value", "best", "rows", "index", "operator"),
     [
@@ -93,12 +94,14 @@ def test_a_piece_that_gets_all_long_rows_is_split_again(db):
         assert db.execute("SELECT id FROM t ORDER BY x <#> '{999:1}/1000' LIMIT 1").fetchall() == [(16_000,)]
 
 
+@pytest.mark.slow
 def test_an_ivfflat_build_fits_its_sample_and_batches_to_the_limit(db):
     one_segment(db, "vector(1536)", "array_fill(n::real, ARRAY[1536])::vector", 4_000)
     db.execute("CREATE INDEX ON t USING ivfflat (x vector_l2_ops) WITH (lists = 10)")
     assert db.execute(f"SELECT id FROM t ORDER BY x <-> '{[7] * 1536}' LIMIT 1").fetchall() == [(7,)]
 
 
+@pytest.mark.slow
 def test_a_repeated_selective_filter_follows_deletes_and_a_new_index(db):
     random = np.random.default_rng(1)
     rows = (random.standard_normal((12_000, 12)) @ random.standard_normal((12, 256))).astype(">f4")

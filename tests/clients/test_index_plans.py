@@ -131,6 +131,7 @@ def change(connection: psycopg.Connection, dice: random.Random, ids: range) -> N
         connection.execute(f"DELETE FROM {table} WHERE a = {gone}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shards", runs.sized([3], [1, 3]))
 def test_indexes_change_no_answer(server, shards: int) -> None:
     dice = random.Random(f"{runs.SEED} {shards}")
@@ -155,6 +156,7 @@ def test_indexes_change_no_answer(server, shards: int) -> None:
             check(connection, dice)
 
 
+@pytest.mark.slow
 def test_few_rows_are_read_and_the_plan_says_so_briefly(server) -> None:
     with psycopg.connect(server.url(), autocommit=True) as connection:
         connection.execute(

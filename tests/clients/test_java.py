@@ -46,6 +46,7 @@ def run(server, classes, group, options):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("group", ["types", "vectors"])
 def test_values(server, classes, group, mode):
@@ -59,6 +60,7 @@ def test_java(server, classes, group, mode):
     run(server, classes, group, MODES[mode])
 
 
+@pytest.mark.slow
 @pytest.mark.one_of("mode")
 @pytest.mark.parametrize("mode", ["defaults", "prepared", "simple"])
 def test_batches_rewritten_by_the_driver(server, classes, mode):

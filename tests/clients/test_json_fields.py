@@ -45,6 +45,7 @@ def docs(admin):
     return admin
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prepare", [False, True])
 def test_scans_and_searches_find_the_rows(docs, prepare):
     for deleted in (0, ROWS // 5):
@@ -84,6 +85,7 @@ def test_only_a_visible_document_raises_an_error(docs):
     assert docs.execute(count).fetchone()[0] > 0
 
 
+@pytest.mark.slow(share=7)
 @pytest.mark.parametrize(
     "condition",
     [

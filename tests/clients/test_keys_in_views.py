@@ -70,6 +70,7 @@ def rows_read(connection: psycopg.Connection, query: str) -> int:
     return sum(map(int, re.findall(r"CollectionScan: (?:users|posts) .*\brows=(\d+)", plan)))
 
 
+@pytest.mark.slow
 def test_answers_do_not_depend_on_the_rows_that_are_left_out(connection: psycopg.Connection) -> None:
     pages = [
         "SELECT k FROM v ORDER BY k DESC LIMIT 7 OFFSET 3",
@@ -86,6 +87,7 @@ def test_answers_do_not_depend_on_the_rows_that_are_left_out(connection: psycopg
                 assert collections.Counter(map(str, connection.execute(query, prepare=True))) == expected, query
 
 
+@pytest.mark.slow
 def test_few_rows_are_read(connection: psycopg.Connection) -> None:
     queries = [f"WITH v AS ({view}) {query}" for view in VIEWS.values() for query in QUERIES]
     queries.append("WITH v AS (SELECT id AS k, unnest(tags) FROM users) " + QUERIES[3])

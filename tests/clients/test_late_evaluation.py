@@ -25,6 +25,7 @@ def db(request, server, admin):
     admin.execute("DROP DATABASE late WITH (FORCE)")
 
 
+@pytest.mark.slow(share=3)
 @pytest.mark.parametrize(
     "query",
     [

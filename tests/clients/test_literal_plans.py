@@ -19,6 +19,7 @@ def db(server) -> Iterator[psycopg.Connection]:
         connection.execute("DROP TABLE literals")
 
 
+@pytest.mark.slow(share=5)
 @pytest.mark.parametrize(
     "statement",
     [
@@ -171,6 +172,7 @@ def test_assigned_literals_share_a_plan(notes: psycopg.Connection) -> None:
     assert plans_with(notes, "UPDATE notes SET body = $1, price = $2, v = $3 WHERE id = 1") == 1
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("row", [1, 0])
 @pytest.mark.parametrize(
     ("column", "fits", "too_large", "sqlstate"),

@@ -99,6 +99,7 @@ def texts(db, name: str) -> list[str]:
     return [row[0] for row in db.execute(f"SELECT t::text FROM {name} t ORDER BY id", prepare=False)]
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize("name", SAME_ROWS)
 def test_every_form_gives_the_same_table(admin, quiver, tmp_path, name):
     (tmp_path / name).write_bytes(SAME_ROWS[name])
@@ -131,6 +132,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.slow
 def test_an_error_names_the_file_the_row_and_the_cause_and_nothing_is_loaded(admin, quiver, tmp_path):
     admin.execute(DOCS)
     (tmp_path / "good.csv").write_text("id,body,embedding\n9,,\n")
@@ -169,6 +171,7 @@ PAGE_LAYOUTS = [
 ]
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize(("kind", "options"), PAGE_LAYOUTS)
 def test_lists_of_floats_in_any_layout_of_pages(admin, kind, options):
     admin.execute("CREATE TABLE docs (a real[], id int, b real[])")
@@ -259,6 +262,7 @@ VALUES = {
 }
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("name", ["out.parquet", "out.arrow", "out.jsonl.gz", "out.csv.zst"])
 def test_an_export_loads_as_identical_rows(admin, quiver, tmp_path, name):
     admin.execute(f"CREATE TABLE docs (id int, {', '.join(f'c{at} {kind}' for at, kind in enumerate(VALUES))})")
@@ -299,6 +303,7 @@ FUZZED = [
 ]
 
 
+@pytest.mark.slow
 def test_the_server_loads_or_refuses_damaged_files(admin):
     admin.execute("CREATE TABLE docs (id bigint, body text, embedding vector(3))")
     loaded = 0
@@ -316,6 +321,7 @@ def test_the_server_loads_or_refuses_damaged_files(admin):
     assert len(texts(admin, "docs")) == loaded
 
 
+@pytest.mark.slow
 def test_the_command_loads_or_refuses_damaged_text(admin, quiver, tmp_path):
     admin.execute("CREATE TABLE docs (id bigint, body text, embedding vector(3))")
     for seed in range(FIRST_SEED, FIRST_SEED + FUZZ_ROUNDS):

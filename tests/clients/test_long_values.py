@@ -34,6 +34,7 @@ def peak_megabytes(server):
     return int(status.split("VmHWM:")[1].split()[0]) // 1024
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize(
     ("query", "answer"),
     [
@@ -68,6 +69,7 @@ def test_the_calls_of_a_function_do_not_hold_their_long_values_together(limited,
     assert peak_megabytes(limited) - before < 200
 
 
+@pytest.mark.slow
 def test_decompressed_messages_count_against_the_limit(limited, db):
     db.execute("CREATE EXTENSION pgcrypto")
     db.execute("CREATE TABLE sealed (id int, message bytea)")
@@ -88,6 +90,7 @@ GROUPS = "(SELECT id % 3 AS part, string_agg(repeat(body, 10), '') AS text FROM 
 COPIED = ROWS * 320_000
 
 
+@pytest.mark.slow(share=6)
 @pytest.mark.parametrize(
     ("query", "answer"),
     [

@@ -24,6 +24,7 @@ def db(server):
         connection.execute("DROP TABLE IF EXISTS pages")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("item", "method", "options"),
     [("vector", "hnsw", ""), ("halfvec", "hnsw", "WITH (partition_key = tenant)"), ("vector", "ivfflat", "")],

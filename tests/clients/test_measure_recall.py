@@ -49,6 +49,7 @@ def recall_outside(db, query: np.ndarray, operator: str = "<->", where: str = "t
     return len(set(exact) & {id for (id,) in found}) / len(exact)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", FILTERS)
 @pytest.mark.parametrize(
     ("index", "operator", "efforts"),
@@ -82,6 +83,7 @@ def test_the_callers_settings_are_kept(db):
         assert db.execute(kept).fetchone() == (6, "3", "off")
 
 
+@pytest.mark.slow
 def test_all_kinds_of_indexes_with_ties_nulls_and_odd_names(db):
     table = '"a %s\'; table"'
     db.execute(f'CREATE TABLE {table} (k int, "V" vector(2), s sparsevec(2), m vector(2)[]) PARTITION BY HASH (k)')
@@ -127,6 +129,7 @@ def test_invalid_arguments(db, arguments, state):
     assert raised.value.sqlstate == state
 
 
+@pytest.mark.slow
 def test_privileges_policies_and_an_index_that_is_not_used(db):
     db.execute("CREATE TABLE notes AS SELECT * FROM items WHERE id < 20; CREATE ROLE ana")
     db.execute("CREATE INDEX used ON notes USING hnsw (v vector_l2_ops)")
@@ -145,6 +148,7 @@ def test_privileges_policies_and_an_index_that_is_not_used(db):
     assert db.execute(call).fetchall() == [(4,)]
 
 
+@pytest.mark.slow
 def test_rechecks_agree_with_numpy_and_keep_to_their_budget(db, loaded):
     def rechecked(at_least: int) -> tuple:
         query = "SELECT rechecked_searches, recall FROM quiver.indexes WHERE index_name = 'lists'"

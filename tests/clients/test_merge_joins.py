@@ -60,6 +60,7 @@ def tables(server: servers.Server) -> Iterator[psycopg.Connection]:
         connection.execute("ROLLBACK")
 
 
+@pytest.mark.slow
 def test_a_merge_join_gives_the_rows_of_a_hash_join(tables: psycopg.Connection) -> None:
     for join, condition in itertools.product(JOINS, CONDITIONS):
         query, found = join.format(on=condition), {}
@@ -70,6 +71,7 @@ def test_a_merge_join_gives_the_rows_of_a_hash_join(tables: psycopg.Connection) 
         assert found["on"] == found["off"], query
 
 
+@pytest.mark.slow
 def test_the_rows_of_a_merge_join_can_be_sorted(tables: psycopg.Connection) -> None:
     orders = ["l.a, l.id, r.id", "l.a", "r.a", "l.a DESC", "l.a, r.a", "l.id"]
     for kind, order, more in itertools.product(["INNER", "LEFT", "RIGHT", "FULL"], orders, ["", "AND l.id < r.id"]):
@@ -81,12 +83,14 @@ def test_the_rows_of_a_merge_join_can_be_sorted(tables: psycopg.Connection) -> N
         assert is_same, query
 
 
+@pytest.mark.slow
 def test_what_no_index_orders_is_hashed(tables: psycopg.Connection) -> None:
     tables.execute("SET enable_hashjoin = off")
     for query in ["SELECT * FROM l JOIN r USING (note)", "SELECT * FROM l WHERE a NOT IN (SELECT a FROM r)"]:
         assert "SortMergeJoin" not in plan(tables, query)
 
 
+@pytest.mark.slow
 def test_merge_joins_that_wait_for_their_clients_hold_no_threads(server: servers.Server) -> None:
     with psycopg.connect(server.url(), autocommit=True) as connection, psycopg.connect(server.url()) as reader:
         if not server.pid:

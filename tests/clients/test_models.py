@@ -277,6 +277,7 @@ def test_a_user_defined_function_keeps_its_name(db: Connection) -> None:
         db.execute(f"DROP TABLE t; DROP FUNCTION {name}")
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("shape", ["key", "no key", "partitions with a key", "partitions"])
 def test_a_background_column_is_filled(db: Connection, mock: Provider, shape: str) -> None:
     key = "PRIMARY KEY" if shape in ["key", "partitions with a key"] else ""
@@ -354,6 +355,7 @@ def test_a_column_of_the_wrong_size_reports_it(db: Connection, mock: Provider) -
     assert (sent(mock), value(db, "count(v) FROM docs")) == (["a"], 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.long)])
 def test_the_backlog_survives_an_outage_and_a_crash(tmp_path: Path, count: int) -> None:
     with (

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.skipif(
 )
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize("program", ["pg.js", "pg-vectors.js", "postgres.js", "postgres-vectors.js"])
 def test_node(server, tmp_path, program):
     # Node.js looks for packages beside the importing file, and they may be installed outside the checkout.

@@ -56,6 +56,7 @@ def rows_by_index(db, condition, values):
     return sum(int(count) for count in re.findall(r"rows_by_index=(\d+)\b(?![. ]\d* ?K)", str(plan.fetchall())))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("condition", INDEXED + SCANNED)
 def test_an_or_gives_the_rows_of_a_scan(db, condition):
     for values in VALUES:

@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable
 
 import psycopg
+import pytest
 from harness import runs
 
 ROUNDS = runs.sized(3, 6)
@@ -125,6 +126,7 @@ def change(connection: psycopg.Connection, rows: dict[int, Row], dice: random.Ra
             connection.execute("UPDATE t SET a = %(a)s, b = %(b)s, c = %(c)s WHERE id = %(id)s", rows[number])
 
 
+@pytest.mark.slow
 def test_the_first_rows_are_those_of_a_sort(server) -> None:
     dice, rows = random.Random(runs.SEED), dict[int, Row]()
     with psycopg.connect(server.url(), autocommit=True) as connection:

@@ -64,6 +64,7 @@ def authors_read(connection: psycopg.Connection, query: str) -> float:
     return sum(float(count) * (1000 if unit else 1) for count, unit in counts)
 
 
+@pytest.mark.slow
 def test_the_answers_are_those_of_the_outer_join(connection: psycopg.Connection) -> None:
     for query in (f"{JOINED} {rest}" for rest in REJECTING + ACCEPTING):
         connection.execute("SET quiver.enable_optional_rules = off")

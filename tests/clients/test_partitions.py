@@ -191,6 +191,7 @@ LEVELS = """
 """
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize(
     "write",
     [
@@ -239,6 +240,7 @@ def test_dropping_a_partition_does_not_wait_for_writers_of_a_referenced_table(db
     assert column(db, "SELECT a FROM top") == [1]
 
 
+@pytest.mark.slow
 def test_rows_stay_within_their_bounds_while_partitions_come_and_go(server, db):
     deadline = time.monotonic() + runs.sized(3, 15)
     retried = (

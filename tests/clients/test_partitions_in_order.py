@@ -52,6 +52,7 @@ def create(db: psycopg.Connection, levels: list) -> None:
     db.execute(f"INSERT INTO parted {ROWS}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_first_rows_equal_those_without_partitions(db, layout):
     create(db, LAYOUTS[layout])
@@ -72,6 +73,7 @@ def test_first_rows_equal_those_without_partitions(db, layout):
                 assert db.execute(query.format("parted")).fetchall() == expected, query
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("direction", ["ASC", "DESC"])
 def test_later_partitions_are_not_read(db, direction):
     create(db, [("RANGE (a)", [f"FROM ({low}) TO ({low + 2})" for low in range(0, 100, 2)])])

@@ -136,6 +136,7 @@ FIELDS = {
 }
 
 
+@pytest.mark.slow
 def test_generated_models(database, schema, capsys):
     models = generate_models(database)
     assert sorted(models) == ["counted", "items", "pairs"]

@@ -90,6 +90,7 @@ def test_psycopg_index(connection):
         assert cursor.fetchall() == [(1,), (2,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["hnsw", "ivfflat"])
 def test_psycopg_index_progress(connection, server, method):
     """While CREATE INDEX runs, another session sees how far it is, in pgvector's phases."""

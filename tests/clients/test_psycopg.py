@@ -217,6 +217,7 @@ ERRORS = [
 ]
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("statement, kind", ERRORS, ids=[statement for statement, _ in ERRORS])
 def test_error_classes(connection, statement, kind):
     connection.execute("CREATE TABLE t (id int PRIMARY KEY CHECK (id > 0), body varchar(10))")
@@ -494,6 +495,7 @@ async def cancelled(server, admin):
         await task
 
 
+@pytest.mark.slow
 def test_an_index_whose_statement_was_stopped_is_not_there(connection):
     connection.execute("CREATE TABLE v (id int, e vector(16))")
     numbers = ", ".join(f"sin(g * {n + 0.5} * g)" for n in range(16))
@@ -532,6 +534,7 @@ def test_upsert_and_returning(connection):
     assert updated.fetchall() == [(10,)]
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("prepare", [False, True])
 @pytest.mark.parametrize("form", ["CREATE TABLE made AS SELECT {} {}", "SELECT {} INTO made {}"])
 def test_a_table_is_made_from_a_query_with_parameters(connection, form, prepare):

@@ -80,6 +80,7 @@ def test_connections_are_limited(tenant: Tenant, holder: str) -> None:
     tenant.connect("postgres")
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("holder", ["role", "database"])
 @pytest.mark.parametrize("parameters", [None, (1,)], ids=["simple", "extended"])
 def test_statements_past_the_rate_are_refused(tenant: Tenant, holder: str, parameters: tuple | None) -> None:
@@ -147,6 +148,7 @@ def test_transactions_end_whatever_the_quotas(tenant: Tenant) -> None:
     assert tenant.connect("postgres").execute("SELECT n FROM t").fetchall() == [(1,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("holder", ["role", "database"])
 @pytest.mark.parametrize(
     "statement",
@@ -170,6 +172,7 @@ def test_memory_past_the_limit_is_refused(tenant: Tenant, holder: str, statement
     connection.execute(statement)
 
 
+@pytest.mark.slow
 def test_a_sort_spills_to_stay_within_the_quota(tenant: Tenant) -> None:
     connection = tenant.connect()
     tenant.limit("role", MEMORY, "8MB")

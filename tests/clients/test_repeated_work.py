@@ -33,6 +33,7 @@ def scans_of_orders(db, query):
     return db.execute(count).fetchone()[0] - before
 
 
+@pytest.mark.slow(share=9)
 @pytest.mark.parametrize(
     "value",
     [
@@ -77,6 +78,7 @@ def test_a_join_in_a_subquery_reads_only_the_rows_of_few_outer_keys(db, value):
     assert db.execute(whole_scans).fetchone() == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "body",
     [

@@ -69,6 +69,7 @@ def test_notices_come_in_order_and_before_the_error(db) -> None:
     assert raised.value.diag.context == "PL/pgSQL function say(integer) line 1"
 
 
+@pytest.mark.slow
 def test_concurrent_calls_lose_no_update(server, db) -> None:
     def work(_) -> None:
         with connect(server) as own:
@@ -99,6 +100,7 @@ def test_a_cached_statement_fires_a_trigger_that_another_session_creates(server,
     assert value(db, "SELECT count(*) FROM log") == 10
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("body", ["LOOP END LOOP", "PERFORM bump(1)", "PERFORM pg_sleep(600)"])
 @pytest.mark.parametrize("statement", ["SELECT stuck()", "SELECT stuck(), pg_sleep(0)"])
 def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, admin, db, body: str, statement: str) -> None:
@@ -135,6 +137,7 @@ def test_missing_features_are_refused(db, statement: str) -> None:
         db.execute(statement)
 
 
+@pytest.mark.slow
 def test_a_follower_runs_stable_functions_and_forwards_the_others() -> None:
     with servers.follower(os.environ["QUIVER_BIN"]) as follower, connect(follower) as db:
         db.execute(f"""{SCHEMA} CREATE VIEW hidden AS SELECT bump(1);
@@ -151,6 +154,7 @@ def test_a_follower_runs_stable_functions_and_forwards_the_others() -> None:
         assert value(db, "SELECT peek()") == 33
 
 
+@pytest.mark.slow
 def test_definitions_survive_restarts(tmp_path) -> None:
     for n, statement in enumerate([SCHEMA, "CHECKPOINT", "SELECT 1"], 1):
         with servers.quiver(os.environ["QUIVER_BIN"], str(tmp_path), has_nodes=False) as node, connect(node) as db:
@@ -171,6 +175,7 @@ def test_an_index_on_a_function_is_used_and_follows_its_changes(tmp_path) -> Non
             assert "by_f" in str(db.execute("EXPLAIN SELECT n FROM t WHERE f(n) = 12").fetchall())
 
 
+@pytest.mark.slow
 def test_memory_is_bounded() -> None:
     with servers.quiver(os.environ["QUIVER_BIN"], options=["--memory-limit", "256MB"]) as node, connect(node) as db:
         db.execute("SET client_min_messages = error; SET temp_file_limit = '50MB'")
@@ -183,6 +188,7 @@ def test_memory_is_bounded() -> None:
             assert refused.value.sqlstate == ("53400" if "NEXT" in step else "53200")
 
 
+@pytest.mark.slow
 def test_hundreds_of_waiting_calls_leave_the_server_responsive(server, db) -> None:
     db.execute("""SELECT pg_advisory_lock(52); CREATE FUNCTION waits() RETURNS int LANGUAGE plpgsql
         AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(52); RETURN 1; END'""")

@@ -98,6 +98,7 @@ def plan(connection, statement: str, options: str = "VERBOSE") -> str:
     return "\n".join(str(line) for (line,) in connection.execute(f"EXPLAIN ({options}) {statement}"))
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("policy", ["setting", "user", "in", "exists", "either"])
 def test_a_search_uses_the_index_and_returns_k_visible_rows(admin, reader, policy):
     use_policy(admin, policy)
@@ -161,6 +162,7 @@ def test_no_condition_fails_on_a_hidden_row(admin, reader, policy):
         assert reader.execute("DELETE FROM rls.docs WHERE secret::int > 0").rowcount == ROWS // TENANTS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("view", ["joined", "filtered"])
 def test_no_condition_fails_on_a_row_that_a_barrier_view_hides(reader, view):
     probe(reader, f"rls.{view}")
@@ -175,6 +177,7 @@ def test_an_upsert_does_not_test_a_hidden_row(admin, reader):
             )
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize("options", ["COSTS", "ANALYZE", "ANALYZE, VERBOSE", "ANALYZE, FORMAT JSON"])
 @pytest.mark.parametrize("relation", ["docs", "filtered"])
 def test_explain_is_the_same_whether_hidden_rows_match_or_not(admin, reader, relation, options):

@@ -152,6 +152,7 @@ def clean(admin):
     drop()
 
 
+@pytest.mark.slow(share=37)
 @pytest.mark.parametrize(
     "race", TABLE_RACES + VIEW_RACES + SEQUENCE_RACES + SCHEMA_RACES + ROLE_RACES + SETTING_RACES, ids=str
 )

@@ -15,6 +15,7 @@ LAYOUTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_searches_are_complete_and_their_pages_do_not_overlap(admin, layout):
     rows, queries = vector_shapes.factors(np.random.default_rng(runs.SEED), ROWS, QUERIES, 32)

@@ -45,6 +45,7 @@ def strategies(connection, query: str) -> list[str]:
     return found
 
 
+@pytest.mark.slow
 def test_only_a_selective_filter_becomes_a_bitmap(docs):
     assert strategies(docs, f"SELECT id FROM docs WHERE {COSTLY}") == ["candidates"]
     assert strategies(docs, "SELECT id FROM docs WHERE owner = 7") == ["bitmap"]
@@ -54,6 +55,7 @@ def test_only_a_selective_filter_becomes_a_bitmap(docs):
     assert far_away.endswith("then bitmap")
 
 
+@pytest.mark.slow
 def test_a_filter_on_long_documents_is_worth_a_larger_sample(docs):
     docs.execute("UPDATE docs SET meta = jsonb_build_object('n', id % 61, 'text', repeat('x', 1000))")
     docs.execute("VACUUM FULL docs")
@@ -63,6 +65,7 @@ def test_a_filter_on_long_documents_is_worth_a_larger_sample(docs):
         assert "bitmap" not in strategy
 
 
+@pytest.mark.slow(share=2)
 def test_a_repeated_filter_gets_a_bitmap_and_keeps_it(docs):
     query = f"SELECT id FROM docs WHERE {COSTLY}"
     found = [reported(docs, query, f"ORDER BY v <-> '[{near},0]' LIMIT 5")[0] for near in range(12)]
@@ -73,6 +76,7 @@ def test_a_repeated_filter_gets_a_bitmap_and_keeps_it(docs):
     assert found == ["candidates"] * first + ["bitmap"] * (12 - first)
 
 
+@pytest.mark.slow
 def test_filters_with_changing_constants_get_bitmaps_from_a_field_with_few_values(docs):
     docs.execute("UPDATE docs SET meta = jsonb_build_object('year', id % 20)")
     docs.execute("VACUUM FULL docs")
@@ -83,6 +87,7 @@ def test_filters_with_changing_constants_get_bitmaps_from_a_field_with_few_value
     assert strategies(docs, query.format(0)) == ["candidates"]
 
 
+@pytest.mark.slow
 def test_joins_are_tried_on_candidates(docs):
     join = "SELECT d.id, name FROM docs d JOIN owners o ON o.id = d.owner"
     assert strategies(docs, join) == ["candidates"]
@@ -94,6 +99,7 @@ def test_joins_are_tried_on_candidates(docs):
     ) == ["candidates"]
 
 
+@pytest.mark.slow(share=2)
 def test_each_branch_of_a_union_chooses_for_itself(docs):
     docs.execute(
         "CREATE VIEW two AS SELECT * FROM docs WHERE owner = 90 UNION ALL SELECT * FROM docs WHERE owner <> 90"

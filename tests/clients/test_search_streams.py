@@ -101,6 +101,7 @@ OVER_DUPLICATES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.share(2)
 @pytest.mark.parametrize("rows", OVER_DUPLICATES)
 def test_pages_over_duplicates_do_not_overlap(db, rows):
@@ -118,6 +119,7 @@ def test_pages_over_duplicates_do_not_overlap(db, rows):
             assert len({id for page in range(6) for id in ids(db, f"{sql}{10 * page}")}) == 60, order
 
 
+@pytest.mark.slow(share=5)
 @pytest.mark.share(3)
 @pytest.mark.parametrize("kind", PAGED)
 def test_pages_do_not_overlap(db, kind):
@@ -152,6 +154,7 @@ OVER_LISTS = {
 }
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.usefixtures("lists")
 @pytest.mark.parametrize("kind", OVER_LISTS)
 def test_rows_that_ivfflat_finds_late_do_not_shift_the_pages(db, kind):
@@ -175,6 +178,7 @@ def test_a_later_page_continues_the_traversal(db):
     assert visited(db, f"{sql} 10 OFFSET 170") < 1.15 * visited(db, f"{sql} 320")
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("vector", [f"'{VECTORS[2].tolist()}'", "(SELECT NULL::vector)"], ids=["vector", "null"])
 @pytest.mark.parametrize("digit", ["'%%1'", "'%%11'", "'%%111'"])
 def test_the_rounds_of_a_join_neither_repeat_nor_lose_rows(db, vector, digit):
@@ -240,6 +244,7 @@ CURSORS = {
 }
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("kind", CURSORS)
 def test_a_cursor_over_further_operators_returns_the_rows_of_the_sort(db, kind):
     sql = CURSORS[kind].format(near=near(1))
@@ -273,6 +278,7 @@ def test_groups_of_one_row_have_all_their_partners(db):
     assert "index=near" not in plan(db, f"VERBOSE SELECT count(*) FROM chunks GROUP BY v ORDER BY {near(2)} LIMIT 10")
 
 
+@pytest.mark.slow
 @pytest.mark.share(3)
 @pytest.mark.parametrize("rows", ["chunks c", "chunks c JOIN docs d ON d.id = doc"])
 @pytest.mark.parametrize(
@@ -358,6 +364,7 @@ def test_a_volatile_filter_beside_a_join_sees_each_row_once(db, passes, count):
         assert (ids(db, "SELECT count(*) FROM seen") == [ROWS]) == (count < 5)
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize(
     "sql",
     [
@@ -471,6 +478,7 @@ def test_a_join_passes_on_views_of_the_vectors_that_a_distance_compares(db, quer
     assert plan(db, query).count("vector_view(") == 2
 
 
+@pytest.mark.slow(share=3)
 @pytest.mark.parametrize(("sign", "order"), [("", "score"), ("-", "score DESC"), ("", "-score DESC")])
 def test_a_limit_around_a_fusion_ranks_as_one_beside_it(db, sign, order):
     fusion = f"rrf({near(0)}, body <@> 'w3 w5')"

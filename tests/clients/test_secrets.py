@@ -38,6 +38,7 @@ def test_an_error_about_an_expression_does_not_dump_it(visitor: psycopg.Connecti
         assert len(str(raised.value)) < 200 and not DEBUG_OUTPUT.search(str(raised.value))
 
 
+@pytest.mark.slow(share=3)
 @pytest.mark.parametrize("options", ["COSTS", "VERBOSE", "ANALYZE, VERBOSE", "FORMAT JSON"])
 @pytest.mark.parametrize(
     "query",

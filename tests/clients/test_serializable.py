@@ -28,6 +28,7 @@ def interleave(sessions, *statements):
         session.commit()
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize(
     ("read", "write"),
     [
@@ -61,6 +62,7 @@ NARROW_READS = [
 ]
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("read", NARROW_READS, ids=["join", "page", "search", "merge"])
 def test_joins_pages_and_searches_conflict_only_in_the_rows_that_they_use(sessions, admin, read):
     admin.execute("INSERT INTO t SELECT g, '', g + 1, ARRAY[g, 0] FROM generate_series(1000, 5999) g")
@@ -69,6 +71,7 @@ def test_joins_pages_and_searches_conflict_only_in_the_rows_that_they_use(sessio
         interleave(sessions, read.format("{other}"), "UPDATE t SET kind = 'c' WHERE id IN ({me}001, {me}002)")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["SERIALIZABLE", "REPEATABLE READ"])
 def test_the_checker_finds_a_cycle_only_under_repeatable_read(server, level):
     load = SerialOrder(

@@ -58,6 +58,7 @@ def rows(db, source: str) -> list[tuple]:
     return db.execute(f"SELECT * FROM {source} ORDER BY id").fetchall()
 
 
+@pytest.mark.slow
 def test_round_trips_through_a_directory_and_a_bucket(db, root, own_server):
     for place in [f"{root}/out", "s3://bucket/out/a b"]:
         for end in [".parquet'", ".jsonl.gz'", ".csv.zst' (FORMAT csv, HEADER)", ".bin' (FORMAT binary)"]:
@@ -119,6 +120,7 @@ def test_read_parquet_skips_row_groups(db, root):
         db.execute(query + "id = 4")
 
 
+@pytest.mark.slow
 def test_each_execution_of_read_parquet_sees_the_current_file(db, root):
     source = f"read_parquet('{root}/out/now.parquet')"
     for last in range(1, 7):

@@ -72,6 +72,7 @@ items = sa.Table(
 )
 
 
+@pytest.mark.slow(share=2)
 @plain_drivers
 def test_every_type(server, driver):
     def work(connection):
@@ -90,6 +91,7 @@ def test_every_type(server, driver):
     Database(server, driver).run(work)
 
 
+@pytest.mark.slow(share=3)
 @plain_drivers
 def test_statements(server, driver):
     def work(connection):
@@ -209,6 +211,7 @@ STATES = [
 ]
 
 
+@pytest.mark.slow(share=4)
 @every_driver
 @pytest.mark.parametrize("statement, kind, state", STATES, ids=[f"{state}-{index}" for index, (_, _, state) in enumerate(STATES)])
 def test_errors(server, driver, statement, kind, state):

@@ -139,6 +139,7 @@ def test_rollback_and_errors(server, driver):
     in_session(server, driver, work)
 
 
+@pytest.mark.slow(share=2)
 @every_driver
 def test_bulk(server, driver):
     def work(session):

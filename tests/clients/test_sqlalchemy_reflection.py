@@ -288,6 +288,7 @@ def test_indexes(inspect):
     inspect(work)
 
 
+@pytest.mark.slow
 @every_driver
 def test_several_tables_at_once(inspect):
     def work(inspector):
@@ -317,6 +318,7 @@ def test_several_tables_at_once(inspect):
     inspect(work)
 
 
+@pytest.mark.slow
 @every_driver
 def test_tables_and_metadata(server, driver):
     def work(connection):
@@ -345,6 +347,7 @@ def test_tables_and_metadata(server, driver):
     Database(server, driver).run(work)
 
 
+@pytest.mark.slow
 @every_driver
 def test_what_is_reflected_can_be_made_again(server, driver):
     def facts(connection):
@@ -368,6 +371,7 @@ def test_what_is_reflected_can_be_made_again(server, driver):
     Database(server, driver).run(work)
 
 
+@pytest.mark.slow
 @every_driver
 def test_automap(server, driver):
     def work(connection):

@@ -103,6 +103,7 @@ def test_arrays(server, driver):
     Database(server, driver).run(work)
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.share(3)
 @every_driver
 @pytest.mark.parametrize("name", ["vector", "halfvec", "sparsevec"])
@@ -145,6 +146,7 @@ def test_bits(server, driver):
     Database(server, driver).run(work)
 
 
+@pytest.mark.slow(share=2)
 @every_driver
 def test_aggregates_and_literals(server, driver):
     def work(connection):
@@ -185,6 +187,7 @@ class Document(sqlmodel.SQLModel, table=True):
     model_config = {"arbitrary_types_allowed": True}
 
 
+@pytest.mark.slow(share=2)
 @every_driver
 def test_sqlmodel(server, driver):
     def work(connection):
@@ -229,6 +232,7 @@ class Paper(Base):
     bit = sa.orm.mapped_column(BIT(5))
 
 
+@pytest.mark.slow(share=2)
 @every_driver
 def test_mapped_classes(server, driver):
     def work(connection):

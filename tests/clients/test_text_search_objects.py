@@ -36,6 +36,7 @@ def counts(connection: psycopg.Connection, sql: str = CATS) -> set[int]:
     return {one(connection, sql) for _ in range(4)}
 
 
+@pytest.mark.slow(share=6)
 @pytest.mark.parametrize("layout", ["", "PARTITION BY HASH (id)"])
 @pytest.mark.parametrize(
     "index",
@@ -173,6 +174,7 @@ def test_an_index_is_created_while_its_configuration_changes(server, db, index_c
     assert (one(db, "SELECT count(*) FROM pg_indexes WHERE indexname = 'i'"), counts(db)) == (1, {200})
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")
 def test_objects_outlive_a_restart_and_a_restored_table_gets_the_current_ones(tmp_path):
     backups = tmp_path / "backups"
@@ -192,6 +194,7 @@ def test_objects_outlive_a_restart_and_a_restored_table_gets_the_current_ones(tm
         assert counts(db) == {200}
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize(
     ("command", "expected"),
     [

@@ -59,6 +59,7 @@ def binary(request):
     return request.param
 
 
+@pytest.mark.slow(share=5)
 @every_kind
 @pytest.mark.parametrize("mark", ["%s", "%t", "%b"])
 def test_psycopg_round_trip(connection, binary, mark, kind):
@@ -76,6 +77,7 @@ def test_psycopg_round_trip(connection, binary, mark, kind):
     assert text(cursor.fetchone()) == [text(values), []]
 
 
+@pytest.mark.slow(share=5)
 @every_kind
 @pytest.mark.parametrize("mark", ["%s", "%t", "%b"])
 def test_psycopg_operators(connection, binary, mark, kind):

@@ -36,6 +36,7 @@ def test_a_load_into_many_partitions_outgrows_the_memory(db, before):
     assert db.execute(totals).fetchone() == (20_000, 20_001, 20_000 * 4096)
 
 
+@pytest.mark.slow
 def test_a_waiter_follows_its_row_through_an_update_of_many_scattered_rows(small_server, db):
     db.execute("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 40000), 0")
     with (
@@ -106,6 +107,7 @@ LENGTHENING = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", LENGTHENING)
 def test_a_statement_writes_far_more_than_it_reads(db, name):
     setup, statement = LENGTHENING[name]
@@ -115,6 +117,7 @@ def test_a_statement_writes_far_more_than_it_reads(db, name):
     assert db.execute("SELECT sum(octet_length(pad)) FROM t").fetchone() == (4000 * 40_000,)
 
 
+@pytest.mark.slow
 def test_a_copy_fills_in_long_defaults(db):
     db.execute(f"CREATE TABLE t (id int, pad text DEFAULT {LONG})")
     with db.cursor().copy("COPY t (id) FROM STDIN") as copy:
@@ -122,6 +125,7 @@ def test_a_copy_fills_in_long_defaults(db):
     assert db.execute("SELECT count(DISTINCT id), sum(octet_length(pad)) FROM t").fetchone() == (4000, 4000 * 40_000)
 
 
+@pytest.mark.slow(share=3)
 @pytest.mark.parametrize(
     "statement",
     [

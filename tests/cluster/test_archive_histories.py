@@ -65,6 +65,7 @@ def assert_copy_is_restored(cluster: nodes.Cluster, place: pathlib.Path, folder:
         assert db.execute("SELECT id FROM t ORDER BY id").fetchall() == [(number,) for number in range(20)]
 
 
+@pytest.mark.slow
 def test_an_older_copy_does_not_continue_the_log_of_a_later_history(one: nodes.Cluster, tmp_path: pathlib.Path) -> None:
     place = tmp_path / "archive"
     one.start(1, "--archive", str(place))
@@ -79,6 +80,7 @@ def test_an_older_copy_does_not_continue_the_log_of_a_later_history(one: nodes.C
     assert_copy_is_restored(one, place, tmp_path / "restored")
 
 
+@pytest.mark.slow
 def test_the_log_does_not_continue_a_backup_of_another_copy(one: nodes.Cluster, tmp_path: pathlib.Path) -> None:
     place = tmp_path / "archive"
     one.start(1)

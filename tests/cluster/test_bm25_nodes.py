@@ -49,6 +49,7 @@ def test_all_nodes_give_the_same_scores(tmp_path: pathlib.Path) -> None:
             cluster.wait_for("the files of a dropped index are deleted", lambda: not files(tmp_path / "store"))
 
 
+@pytest.mark.slow
 def test_an_index_survives_a_crash_and_a_backup_and_reports_damage(tmp_path: pathlib.Path) -> None:
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), 1) as cluster:
         data = cluster.nodes[1].folder / "data"

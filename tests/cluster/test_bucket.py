@@ -176,6 +176,7 @@ def test_a_second_server_fences_the_first(bucket, cluster):
     assert ids(first) >= set(acknowledged)
 
 
+@pytest.mark.slow
 def test_a_stale_directory_keeps_its_log_until_the_bucket_has_been_read(bucket, cluster):
     serve(cluster, 1, *DURABLE).execute(TABLE)
     cluster.kill(1)
@@ -191,6 +192,7 @@ def test_a_stale_directory_keeps_its_log_until_the_bucket_has_been_read(bucket, 
     assert ids(serve(cluster, 1, *DURABLE)) == acknowledged
 
 
+@pytest.mark.slow
 def test_a_slow_start_waits_for_the_lease_of_a_server_that_has_overtaken_it(bucket, cluster):
     serve(cluster, 1, *DURABLE).execute(TABLE)
     cluster.terminate(1)
@@ -215,6 +217,7 @@ def test_a_slow_start_waits_for_the_lease_of_a_server_that_has_overtaken_it(buck
     assert piece.began - fence.ended > LEASE_SECONDS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["/recovery/log/00000000000000000002", "/recovery/checkpoints/"])
 def test_a_first_start_that_loses_its_directory_does_not_block_the_prefix(bucket, cluster, step):
     has_reached_step = threading.Event()
@@ -239,12 +242,14 @@ def test_a_first_start_that_loses_its_directory_does_not_block_the_prefix(bucket
     assert ids(serve(cluster, 1, *DURABLE)) == acknowledged
 
 
+@pytest.mark.slow
 def test_a_store_without_a_checkpoint_is_not_taken_from_a_server_in_the_default_mode(bucket, cluster):
     bucket.refusal = lambda kind, key: 503 if kind == "PUT" and "/recovery/checkpoints/" in key else None
     serve(cluster, 1, *STORE).execute(TABLE)
     assert "belongs to another cluster" in refusal(cluster, 2, *DURABLE)
 
 
+@pytest.mark.slow
 def test_a_server_that_cannot_start_fences_nobody(bucket, cluster):
     db = serve(cluster, 1, *DURABLE)
     db.execute(TABLE)
@@ -260,6 +265,7 @@ def test_a_store_that_ignores_conditional_writes_is_refused(bucket, cluster):
     assert "the object store does not support conditional writes" in refusal(cluster, 1, *DURABLE)
 
 
+@pytest.mark.slow
 def test_an_outage_gives_errors_and_ends_by_itself(bucket, cluster):
     db = serve(cluster, 1, *DURABLE)
     db.execute(TABLE)
@@ -305,6 +311,7 @@ def with_streaming_node(cluster: nodes.Cluster, *options: str) -> tuple[psycopg.
     return db, cluster.connect_follower(2)
 
 
+@pytest.mark.slow
 def test_a_read_on_a_streaming_node_starts_again_if_a_merge_deletes_its_segment(bucket, cluster):
     db, streaming = with_streaming_node(cluster, *DURABLE)
     db.execute("CREATE TABLE t AS SELECT n AS id, md5(n::text) AS note FROM generate_series(1, 5000) n")
@@ -364,6 +371,7 @@ def test_an_idle_server_writes_nothing(bucket, cluster, options):
     waiting.within_attempts("a minute without requests", is_quiet)
 
 
+@pytest.mark.slow
 def test_three_nodes_keep_the_log_through_a_failover_and_are_recovered_by_a_command(bucket, tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=DURABLE) as three:
         three.execute(TABLE)
@@ -381,6 +389,7 @@ def test_three_nodes_keep_the_log_through_a_failover_and_are_recovered_by_a_comm
         assert ids(serve(three, 5)) >= set(acknowledged)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [DURABLE, pytest.param(STORE, marks=pytest.mark.long)], ids=["bucket", "disk"])
 def test_a_leader_steps_down_only_if_it_alone_is_cut_off(bucket, tmp_path, options):
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=options) as three:
@@ -415,6 +424,7 @@ def test_a_leader_steps_down_only_if_it_alone_is_cut_off(bucket, tmp_path, optio
         assert "cannot write to the object store" in log(three, leader)
 
 
+@pytest.mark.slow
 def test_the_default_mode_recovers_everything_after_a_clean_stop(bucket, cluster):
     db = serve(cluster, 1, *STORE)
     db.execute(TABLE)
@@ -434,6 +444,7 @@ def test_the_default_mode_recovers_everything_after_a_clean_stop(bucket, cluster
         assert ids(db) == acknowledged and insert(db) > max(acknowledged)
 
 
+@pytest.mark.slow
 def test_the_default_mode_recovers_its_last_checkpoint_after_a_kill(bucket, cluster):
     assert "has no checkpoint" in run_recover(cluster, 2).stderr
     db = serve(cluster, 1, *STORE)
@@ -471,6 +482,7 @@ def test_only_a_full_store_loses_its_checkpoint_to_a_deletion(bucket, cluster):
     waiting.until("a new checkpoint", lambda: bucket.stored("/checkpoints/"))
 
 
+@pytest.mark.slow
 def test_the_mode_can_change_at_a_restart(bucket, cluster):
     db = serve(cluster, 1, *DURABLE)
     db.execute(TABLE)

@@ -204,6 +204,7 @@ WRITES: dict[str, tuple[str, Callable, bool]] = {
 }
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize("name", WRITES)
 def test_a_write_has_the_result_that_it_has_on_the_leader(cluster: nodes.Cluster, name: str) -> None:
     setup, write, is_uploaded = WRITES[name]
@@ -302,6 +303,7 @@ def test_kills_lose_no_committed_upload_and_leave_no_other(store, tmp_path) -> N
             assert intact(db) == [*ALL]
 
 
+@pytest.mark.slow
 @prerequisites.S3
 def test_the_bucket_and_the_archive_have_uploaded_rows(store, tmp_path) -> None:
     archive = str(tmp_path / "archive")

@@ -40,6 +40,7 @@ def test_a_cut_off_node_sends_clients_on(tmp_path):
             cluster.wait_whole(3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("through", ["leader", "follower"])
 @prerequisites.own_network
 def test_a_client_whose_machine_is_gone_loses_its_locks(tmp_path, through):
@@ -63,6 +64,7 @@ def test_a_client_whose_machine_is_gone_loses_its_locks(tmp_path, through):
             gone.close()
 
 
+@pytest.mark.slow
 @prerequisites.own_network
 def test_nodes_go_on_with_certificates_of_another_authority(tmp_path):
     with network.network(3) as net, nodes.cluster(nodes.binary(), str(tmp_path), net=net) as cluster:

@@ -159,6 +159,7 @@ def test_a_template_is_copied_while_in_use_and_its_copy_is_independent(cluster, 
     copy.fails("3D000", "CREATE DATABASE other TEMPLATE missing")
 
 
+@pytest.mark.slow
 def test_the_past_survives_ddl_merges_crashes_and_a_restore(cluster, sql, tmp_path):
     sql(DOCS)
     sql.retain()
@@ -190,6 +191,7 @@ def test_the_past_survives_ddl_merges_crashes_and_a_restore(cluster, sql, tmp_pa
     sql.fails("72000", f"SELECT * FROM docs {then}")
 
 
+@pytest.mark.slow
 def test_the_forms_of_the_clause(sql):
     sql("CREATE TABLE t AS SELECT 1 AS n; CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT n FROM t'")
     sql.fails("72000", f"SELECT * FROM t {sql.as_of_now()}")
@@ -221,6 +223,7 @@ def test_the_forms_of_the_clause(sql):
         sql.fails("0A000", form.format(f"SELECT n FROM t {then}"))
 
 
+@pytest.mark.slow
 def test_no_time_shows_half_of_a_transaction(cluster, sql):
     sql("CREATE TABLE t AS SELECT 0 AS n")
     sql.retain()
@@ -307,6 +310,7 @@ def test_a_clock_that_is_wrong_for_a_moment_leaves_the_history_whole(sql, cluste
     assert [sql(f"SELECT id FROM t {then}") for then in (before, after)] == [[(1,)], [(2,)]]
 
 
+@pytest.mark.slow
 def test_a_moment_that_has_just_passed_has_one_answer(sql, cluster):
     sql.retain()
     sql("CREATE TABLE t (id int)")

@@ -24,6 +24,7 @@ def count(cluster: nodes.Cluster) -> int:
         return connection.execute("SELECT count(*) FROM t").fetchone()[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("others_know", [True, False])
 def test_a_node_that_is_restored_from_an_older_copy_learns_anew(three, others_know):
     leader = three.leader()
@@ -56,6 +57,7 @@ def test_a_node_that_is_restored_from_an_older_copy_learns_anew(three, others_kn
     assert "is an outdated copy" in log(three, copied)
 
 
+@pytest.mark.slow
 def test_a_copy_beside_its_original_takes_no_part(three):
     leader = three.leader()
     copied = next(number for number in [1, 2, 3] if number != leader)
@@ -74,6 +76,7 @@ def test_a_copy_beside_its_original_takes_no_part(three):
     assert count(three) == 1
 
 
+@pytest.mark.slow
 def test_copies_of_all_stopped_nodes_are_the_cluster(three):
     with three.connect() as connection:
         connection.execute("CREATE TABLE t (id int)")
@@ -89,6 +92,7 @@ def test_copies_of_all_stopped_nodes_are_the_cluster(three):
     assert not any("outdated copy" in log(three, number) for number in [1, 2, 3])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("way", "was_running"),
     [
@@ -139,6 +143,7 @@ def test_a_changed_owner_does_not_make_a_folder_a_copy(three):
     assert three.execute("SELECT count(*) FROM t") == [(1,)]
 
 
+@pytest.mark.slow
 def test_a_follower_that_is_rolled_back_unnoticed_learns_anew_from_its_leader(three):
     """As with a file system snapshot, nothing but the contents of the log tells."""
     leader = three.leader()
@@ -175,6 +180,7 @@ def test_copies_of_all_crashed_nodes_are_the_cluster(three):
     assert count(three) == 100
 
 
+@pytest.mark.slow
 def test_copies_of_a_crashed_server_and_its_learner_are_the_cluster(tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path), count=2) as two:
         two.execute("CREATE TABLE t AS SELECT 1 AS id")

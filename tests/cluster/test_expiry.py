@@ -43,6 +43,7 @@ def single(tmp_path: pathlib.Path) -> Iterator[nodes.Cluster]:
         yield cluster
 
 
+@pytest.mark.slow
 def test_a_follower_hides_rows_that_the_leader_still_stores(tmp_path: pathlib.Path) -> None:
     options = ["--object-store", f"file://{tmp_path}/store"]
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=options) as cluster:
@@ -152,6 +153,7 @@ def test_expired_rows_leave_memory_once_no_reader_needs_them(single: nodes.Clust
     single.wait_for("the memory is freed", lambda: single.execute("SELECT pg_total_relation_size('docs')") == [(0,)])
 
 
+@pytest.mark.slow
 def test_a_new_leader_frees_the_space_and_a_crash_brings_nothing_back(tmp_path: pathlib.Path) -> None:
     rows = 20_000
     with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:

@@ -89,6 +89,7 @@ def count(cluster: nodes.Cluster, table: str) -> int:
     return cluster.execute(f"SELECT count(*) FROM {table}")[0][0]
 
 
+@pytest.mark.slow
 @needs.ROOT
 @pytest.mark.one_of("cluster")
 def test_rows_are_refused_while_there_is_room_for_what_makes_room(cluster):
@@ -116,6 +117,7 @@ def test_rows_are_refused_while_there_is_room_for_what_makes_room(cluster):
     assert count(cluster, "small") == 1
 
 
+@pytest.mark.slow
 @needs.ROOT
 def test_rows_in_memory_are_flushed_while_they_still_fit_on_the_disk(tmp_path):
     with small_disks(tmp_path, 1), nodes.cluster(nodes.binary(), str(tmp_path), count=1, options=SMALL) as cluster:
@@ -134,6 +136,7 @@ def test_rows_in_memory_are_flushed_while_they_still_fit_on_the_disk(tmp_path):
         assert [count(cluster, f"t{stored}") for stored in range(table)] == [1] * table
 
 
+@pytest.mark.slow
 @needs.ROOT
 def test_a_disk_that_something_else_fills_ends_nothing(cluster):
     running = processes(cluster)
@@ -161,6 +164,7 @@ def test_a_disk_that_something_else_fills_ends_nothing(cluster):
     assert processes(cluster) == running
 
 
+@pytest.mark.slow
 @needs.ROOT
 def test_one_full_disk_of_three_stops_nobody(tmp_path):
     with small_disks(tmp_path, 3), nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:

@@ -92,6 +92,7 @@ def work_on_new_tables(cluster: nodes.Cluster, store: Store) -> None:
     cluster.wait_for("garbage collection", lambda: store.segments() <= before)
 
 
+@pytest.mark.slow
 @pytest.mark.share(2)
 @pytest.mark.parametrize("store", ["file", pytest.param("s3", marks=prerequisites.S3)], indirect=True)
 def test_an_older_folder_is_refused_and_the_newest_one_goes_on(one, store):
@@ -110,6 +111,7 @@ def test_an_older_folder_is_refused_and_the_newest_one_goes_on(one, store):
     assert one.execute("SELECT count(id) FROM t") == [(1001,)]
 
 
+@pytest.mark.slow
 def test_a_folder_that_lacks_only_commits_is_refused_until_it_is_recovered(one):
     one.start(1)
     one.execute("INSERT INTO t VALUES (0)")
@@ -121,6 +123,7 @@ def test_a_folder_that_lacks_only_commits_is_refused_until_it_is_recovered(one):
     assert one.execute("SELECT count(id) FROM t") == [(1000,)]
 
 
+@pytest.mark.slow
 def test_the_way_out_keeps_all_that_the_later_history_needs(one, store):
     one.start(1)
     one.execute("CREATE TABLE later AS SELECT generate_series(1, 7) AS id")
@@ -147,6 +150,7 @@ def test_the_way_out_keeps_all_that_the_later_history_needs(one, store):
     one.wait_for("the objects are released", lambda: store.segments() == later)
 
 
+@pytest.mark.slow
 def test_a_store_of_a_release_without_records_loses_nothing(one, store):
     one.start(1)
     one.execute("INSERT INTO t VALUES (0)")
@@ -165,6 +169,7 @@ def test_a_store_of_a_release_without_records_loses_nothing(one, store):
     assert one.execute("SELECT count(id) FROM t") == [(1001,)]
 
 
+@pytest.mark.slow
 def test_of_two_servers_on_copies_of_one_folder_the_overtaken_one_stops(one, store):
     one.start(1)
     one.execute("SELECT 1")
@@ -185,6 +190,7 @@ def test_of_two_servers_on_copies_of_one_folder_the_overtaken_one_stops(one, sto
     assert one.connect(2).execute("SELECT count(id) FROM t").fetchone() == (1001,)
 
 
+@pytest.mark.slow
 @pytest.mark.share(2)
 @pytest.mark.parametrize("store", ["file", pytest.param("s3", marks=prerequisites.S3)], indirect=True)
 def test_recovering_a_node_that_missed_a_merge_deletes_nothing(store, tmp_path):
@@ -211,6 +217,7 @@ def test_recovering_a_node_that_missed_a_merge_deletes_nothing(store, tmp_path):
         assert store.segments() >= later
 
 
+@pytest.mark.slow
 def test_older_copies_of_a_whole_cluster_do_not_serve(store, tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=store.options) as cluster:
         fill(cluster)

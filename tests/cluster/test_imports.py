@@ -36,6 +36,7 @@ def objects(owner: nodes.Cluster | nodes.Node) -> list:
     return [path for path in nodes.file_sizes(owner.folder) if "shards" in path.parts]
 
 
+@pytest.mark.slow
 def test_rows_bypass_the_log_and_constraints_hold(tmp_path):
     with nodes.cluster(nodes.binary(), tmp_path, 1, options=OPTIONS) as cluster, cluster.connect(1) as db:
         db.execute(TABLE)
@@ -63,6 +64,7 @@ def test_rows_bypass_the_log_and_constraints_hold(tmp_path):
             assert intact(again) == intact(again, "restored") == [*range(10, 2001)]
 
 
+@pytest.mark.slow
 def test_rows_are_found_while_their_segment_is_written(tmp_path):
     with nodes.cluster(nodes.binary(), tmp_path, 1, options=OPTIONS) as cluster, cluster.connect(1) as db:
         db.execute(TABLE)
@@ -80,6 +82,7 @@ def test_rows_are_found_while_their_segment_is_written(tmp_path):
         assert intact(db) == [key for key in range(1500) if key % 7 or key > 1000 or key == 700]
 
 
+@pytest.mark.slow
 def test_an_archive_has_the_rows_that_were_imported_while_it_was_off(tmp_path):
     place = f"{tmp_path}/backups"
     with nodes.cluster(nodes.binary(), tmp_path, 1, options=OPTIONS) as cluster:
@@ -122,6 +125,7 @@ def test_imported_rows_are_cloned_and_have_a_past(tmp_path):
         assert intact(db, "late") == intact(db, past) == [*range(1500)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_kill_leaves_all_rows_or_nothing(tmp_path, count):
     with nodes.cluster(nodes.binary(), tmp_path, count, options=OPTIONS) as cluster:

@@ -24,6 +24,7 @@ def test_its_options_are_the_programs():
     assert used and used <= known, used - known
 
 
+@pytest.mark.slow
 def test_a_pod_does_not_stop_while_the_cluster_needs_it(tmp_path):
     (stateful_set,) = [it for it in yaml.safe_load_all(MANIFEST.read_text()) if it["kind"] == "StatefulSet"]
     (container,) = stateful_set["spec"]["template"]["spec"]["containers"]

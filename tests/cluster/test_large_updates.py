@@ -23,6 +23,7 @@ def totals(db: psycopg.Connection, table: str = "recall") -> tuple:
     return db.execute(f"SELECT count(*), sum(n), sum(id * (v::real[])[1]::numeric) FROM {table}").fetchone()
 
 
+@pytest.mark.slow
 def test_unchanged_vectors_stay_out_of_the_log_and_recall_holds(tmp_path):
     with nodes.cluster(nodes.binary(), tmp_path, 1) as cluster, cluster.connect(1) as db:
         table, rounds = loaded(db), runs.sized(2, 10)
@@ -36,6 +37,7 @@ def test_unchanged_vectors_stay_out_of_the_log_and_recall_holds(tmp_path):
         assert table.recall() >= fresh - 0.01
 
 
+@pytest.mark.slow
 def test_a_large_update_is_atomic_and_survives_the_loss_of_its_leader(tmp_path):
     with nodes.cluster(nodes.binary(), tmp_path, 3) as cluster:
         with cluster.connect(2) as db:

@@ -4,6 +4,7 @@ import contextlib
 import pathlib
 from collections.abc import Iterator
 
+import pytest
 from harness import nodes, throttled_s3
 
 FOLLOWER, DATA_NODE = 2, 11
@@ -36,6 +37,7 @@ def stored_segments(bucket: throttled_s3.Bucket) -> set[str]:
     return {key.rpartition("/")[2] for key in bucket.stored(".parquet")}
 
 
+@pytest.mark.slow
 def test_garbage_leaves_the_caches_and_the_bucket_with_few_requests(tmp_path: pathlib.Path) -> None:
     with started(tmp_path, "--memtable-size", "4MB") as (cluster, bucket):
         cluster.add_stateless("data", DATA_NODE)
@@ -53,6 +55,7 @@ def test_garbage_leaves_the_caches_and_the_bucket_with_few_requests(tmp_path: pa
         assert 0 < sum(it.kind == "DELETE" and "shards/" in it.key for it in bucket.requests) < len(objects)
 
 
+@pytest.mark.slow
 def test_an_idle_follower_waits_before_it_downloads_a_new_segment(tmp_path: pathlib.Path) -> None:
     with started(tmp_path) as (cluster, bucket):
         load(cluster)

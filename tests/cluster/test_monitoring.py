@@ -86,6 +86,7 @@ def test_the_storage_of_a_table_is_shown_to_roles_that_may_count_its_rows(cluste
                 assert bool(rows(f"SELECT relid FROM quiver.{view}")) == is_shown, (change, view)
 
 
+@pytest.mark.slow
 def test_a_frozen_leader_causes_an_election_and_no_warning_about_clocks(cluster):
     leader, other = cluster.leader(), follower(cluster)
     term = max(line["term"] for line in events(cluster, "a leader was elected"))

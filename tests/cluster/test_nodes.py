@@ -86,6 +86,7 @@ def test_nothing_acknowledged_is_lost_when_the_leader_dies(three):
     )
 
 
+@pytest.mark.slow
 def test_a_stop_hands_the_lead_over(three):
     with three.connect() as connection:
         connection.execute("CREATE TABLE t (id int)")
@@ -104,6 +105,7 @@ def test_a_stop_hands_the_lead_over(three):
     waiting.within_attempts("a write soon after a stop", lambda: seconds_to_next_write() < 5)
 
 
+@pytest.mark.slow
 def test_a_lost_disk_fills_itself_again(three):
     with three.connect() as connection:
         connection.execute("CREATE TABLE t (id int PRIMARY KEY, note text)")
@@ -129,6 +131,7 @@ def test_a_lost_disk_fills_itself_again(three):
     assert leader != lost
 
 
+@pytest.mark.slow
 def test_a_backup_is_listed_although_the_leader_has_not_heard_from_a_node(three, tmp_path):
     def lead_with(node):
         three.execute(f"SELECT quiver.transfer_leadership({three.number_of(node)})")
@@ -154,6 +157,7 @@ def test_a_backup_is_listed_although_the_leader_has_not_heard_from_a_node(three,
     three.wait_for("the recorded destination", is_listed_by_the_next_leader)
 
 
+@pytest.mark.slow
 def test_a_cluster_grows_and_shrinks_under_load(tmp_path):
     with (
         nodes.cluster(nodes.binary(), str(tmp_path), count=1) as cluster,
@@ -175,6 +179,7 @@ def test_a_cluster_grows_and_shrinks_under_load(tmp_path):
             cluster.terminate(gone)
 
 
+@pytest.mark.slow
 def test_one_node_that_is_left_goes_on_alone(three):
     with three.connect() as connection:
         connection.execute("CREATE TABLE t (id int PRIMARY KEY)")
@@ -207,6 +212,7 @@ def test_one_node_that_is_left_goes_on_alone(three):
     three.wait_whole(2)
 
 
+@pytest.mark.slow
 def test_missing_objects_are_an_error_unless_accepted(tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path), count=1) as cluster:
         with cluster.connect() as connection:
@@ -224,6 +230,7 @@ def test_missing_objects_are_an_error_unless_accepted(tmp_path):
         subprocess.run([*command, "--accept-missing"], check=True)
 
 
+@pytest.mark.slow
 def test_clocks_that_differ_are_told(three):
     wrong = followers(three)[0]
     three.set_clock(wrong, 30)
@@ -245,6 +252,7 @@ def test_clocks_that_differ_are_told(three):
     assert ahead(leader) == 0
 
 
+@pytest.mark.slow
 def test_nodes_find_each_other_at_new_addresses(three):
     with three.connect() as connection:
         connection.execute("CREATE TABLE t (id int)")
@@ -261,6 +269,7 @@ def test_nodes_find_each_other_at_new_addresses(three):
     )
 
 
+@pytest.mark.slow
 def test_a_node_that_moves_at_once_keeps_its_place(three):
     moving = followers(three)[0]
     three.terminate(moving)
@@ -290,6 +299,7 @@ def test_a_removed_node_says_so(three):
     assert "was removed from the cluster" in (three.nodes[gone].folder / "log").read_text()
 
 
+@pytest.mark.slow
 def test_a_slow_reader_is_waited_for_through_a_follower(three):
     with three.connect(followers(three)[0]) as connection:
         sql = "SELECT repeat('x', 1000) FROM generate_series(1, 60000)"
@@ -299,6 +309,7 @@ def test_a_slow_reader_is_waited_for_through_a_follower(three):
         assert sum(1 for _ in rows) == 59999
 
 
+@pytest.mark.slow
 def test_what_was_dropped_leaves_every_disk(three):
     def bytes_of(number: int) -> int:
         objects = three.nodes[number].folder / "data" / "objects" / "shards"
@@ -313,6 +324,7 @@ def test_what_was_dropped_leaves_every_disk(three):
     three.wait_for("empty disks", lambda: all(bytes_of(number) < 10_000 for number in [1, 2, 3]))
 
 
+@pytest.mark.slow
 def test_who_does_not_belong_is_refused_by_name(three, tmp_path):
     stranger = nodes.Cluster(nodes.binary(), str(tmp_path / "other"))
     try:
@@ -326,6 +338,7 @@ def test_who_does_not_belong_is_refused_by_name(three, tmp_path):
         stranger.stop()
 
 
+@pytest.mark.slow
 @prerequisites.own_network
 def test_a_leader_that_is_cut_off_accepts_nothing(tmp_path):
     with (

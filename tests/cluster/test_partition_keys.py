@@ -4,6 +4,7 @@ import pathlib
 
 import numpy as np
 import psycopg
+import pytest
 from harness import nodes
 
 DIM, ROWS, TENANTS = 32, 12_000, 100
@@ -45,6 +46,7 @@ def check(connection: psycopg.Connection, alive: np.ndarray) -> None:
     assert [tenant for _, tenant in rows] == sorted(TENANT[alive])
 
 
+@pytest.mark.slow
 def test_merges_on_a_data_node_group_rows_and_a_crash_keeps_them(tmp_path: pathlib.Path) -> None:
     options = ["--object-store", f"file://{tmp_path}/store", "--memtable-size", "1MB"]
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), 1, options=options) as cluster:

@@ -100,6 +100,7 @@ def log_of(cluster: nodes.Cluster, number: int) -> str:
     return pathlib.Path((cluster.nodes | cluster.stateless)[number].folder, "log").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.share(2)
 @pytest.mark.parametrize("ranking", RANKINGS)
 def test_query_nodes_evaluate_filters(cluster: nodes.Cluster, db: psycopg.Connection, ranking: str) -> None:
@@ -169,6 +170,7 @@ def test_policies_and_errors_hold_on_query_nodes(cluster: nodes.Cluster, db: psy
         assert [id % 6 for id, *_ in found] == [tenant] * 10
 
 
+@pytest.mark.slow
 def test_partitions_are_searched_through_their_own_indexes(db: psycopg.Connection) -> None:
     db.execute(f"CREATE TABLE parts ({COLUMNS}) PARTITION BY HASH (id)")
     for at in range(2):
@@ -183,6 +185,7 @@ def test_partitions_are_searched_through_their_own_indexes(db: psycopg.Connectio
         assert "bitmap on query nodes" in plan(db, search(SENT[1], ranking, "parts"))
 
 
+@pytest.mark.slow
 def test_a_data_node_builds_every_kind_of_index(cluster: nodes.Cluster, db: psycopg.Connection) -> None:
     queries = [search(condition, ranking) for ranking in RANKINGS for condition in SENT[:2]]
     queries += [

@@ -83,6 +83,7 @@ def observed(cluster: nodes.Cluster, connection: psycopg.Connection, steps: list
     return seen
 
 
+@pytest.mark.slow
 def test_a_follower_answers_as_the_leader(cluster: nodes.Cluster) -> None:
     for seed in range((runs.SEED - 1) * SEEDS, runs.SEED * SEEDS):
         dice = random.Random(seed)

@@ -39,6 +39,7 @@ def value(connection: psycopg.Connection, statement: str, *params: object) -> ob
     return row[0]
 
 
+@pytest.mark.slow
 def test_only_the_leader_reports_that_it_replays_nothing(cluster):
     for place in on_every_node(cluster):
         for function in ["pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_last_xact_replay_timestamp"]:
@@ -66,6 +67,7 @@ def test_what_was_acknowledged_is_read_on_every_node_at_once(cluster):
         assert [value(place, f"SELECT n FROM made_{n}") for place in places] == [n] * 3
 
 
+@pytest.mark.slow
 def test_a_write_after_a_quiet_while_is_read_at_once(cluster):
     read_after_seldom_writes(
         cluster.connect(cluster.leader()), [on_follower(cluster, it) for it in followers(cluster)], 40
@@ -98,6 +100,7 @@ def test_the_statistics_of_a_table_count_scans_on_followers(cluster):
         assert value(connection, scans) == 0
 
 
+@pytest.mark.slow
 def test_pg_stat_statements_adds_up_all_nodes(cluster):
     places = on_every_node(cluster)
     places[0].execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
@@ -147,6 +150,7 @@ def test_a_transaction_begins_here_and_writes_there(cluster):
         assert "public" in str(value(connection, "SHOW search_path"))
 
 
+@pytest.mark.slow
 def test_prepared_statements_copies_and_cursors_are_where_they_are_asked_for(cluster):
     with on_follower(cluster) as connection:
         connection.execute("CREATE TABLE items (id int PRIMARY KEY, note text)")
@@ -322,6 +326,7 @@ def test_set_role_finds_a_role_that_was_just_created(cluster):
             connection.execute("RESET SESSION AUTHORIZATION; RESET ROLE")
 
 
+@pytest.mark.slow
 def test_parameters_find_a_table_and_a_type_that_were_just_created(cluster):
     with on_follower(cluster) as connection, cluster.connect(cluster.leader()) as other:
         wire = connection.pgconn
@@ -383,6 +388,7 @@ def test_who_has_answered_is_said(cluster):
     cluster.wait_for("a report of the reads", lambda: reads() > before)
 
 
+@pytest.mark.slow
 def test_no_reader_sees_half_of_anything(cluster):
     """Money moves between accounts, tables are written anew, and merges go on: sums stay."""
     with cluster.connect() as connection:
@@ -433,6 +439,7 @@ def test_no_reader_sees_half_of_anything(cluster):
     assert not failures
 
 
+@pytest.mark.slow
 def test_a_session_sees_what_another_one_has_written(cluster):
     one, other = followers(cluster)
     with on_follower(cluster, one) as writer, on_follower(cluster, other) as reader:
@@ -483,6 +490,7 @@ def test_a_leader_that_stops_tells_clients_of_others_once(cluster):
     cluster.wait_whole(3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP])
 def test_sessions_of_followers_wait_for_the_next_leader(tmp_path, fault):
     with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:
@@ -503,6 +511,7 @@ def test_sessions_of_followers_wait_for_the_next_leader(tmp_path, fault):
             assert list(pool.map(value, sessions, statements)) == [7] * len(sessions)
 
 
+@pytest.mark.slow
 def test_reads_go_on_without_a_leader(tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:
         cluster.execute("CREATE TABLE kept AS SELECT g AS n FROM generate_series(1, 1000) g")

@@ -2,10 +2,12 @@
 
 import json
 
+import pytest
 from harness import contents, nodes, workload
 from harness.released import ARCHIVES, unpack
 
 
+@pytest.mark.slow
 def test_released_data_grows_into_a_cluster_and_outlives_every_node(tmp_path):
     released = ARCHIVES / "cbaf92c"
     cluster = nodes.Cluster(nodes.binary(), str(tmp_path))

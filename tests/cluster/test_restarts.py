@@ -6,6 +6,7 @@ import urllib.error
 import urllib.request
 
 import psycopg
+import pytest
 from harness import nodes, waiting, workload
 
 
@@ -23,6 +24,7 @@ def may_restart(node: nodes.Node) -> bool:
     return "\nmay restart: yes\n" in ask(node, "/readyz")
 
 
+@pytest.mark.slow
 def test_nodes_say_when_the_next_one_may_be_restarted(tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster, workload.writing(cluster, "t"):
         for node in list(cluster.nodes.values()):

@@ -47,6 +47,7 @@ def processor_seconds(node: nodes.Node) -> float:
     return time.clock_gettime(~node.process.pid << 3 | 2)
 
 
+@pytest.mark.slow(share=2)
 def test_long_requests_and_replies_arrive_after_pauses(cluster: nodes.Cluster) -> None:
     before, condition = answered(cluster), f"body <> '{'x' * 300_000}'"
     with session(cluster) as db:
@@ -57,6 +58,7 @@ def test_long_requests_and_replies_arrive_after_pauses(cluster: nodes.Cluster) -
     cluster.wait_for("the query node has answered", lambda: answered(cluster) >= before + 5)
 
 
+@pytest.mark.slow(share=2)
 def test_more_sessions_than_threads_are_all_answered(cluster: nodes.Cluster) -> None:
     def search(id: int) -> list[int]:
         with session(cluster) as db:
@@ -69,6 +71,7 @@ def test_more_sessions_than_threads_are_all_answered(cluster: nodes.Cluster) -> 
     assert "WARN" not in pathlib.Path(cluster.stateless[QUERY_NODE].folder, "log").read_text()
 
 
+@pytest.mark.slow(share=2)
 def test_a_cancelled_search_stops_on_the_query_node(cluster: nodes.Cluster) -> None:
     node = cluster.stateless[QUERY_NODE]
 

@@ -4,6 +4,7 @@ import pytest
 from harness import nodes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("leader", "worker", "segments"), [("128MB", "2GB", 2), ("2GB", "128MB", 1)])
 def test_jobs_end_if_a_data_node_has_another_memory_limit(tmp_path, leader, worker, segments):
     shared = ["--object-store", f"file://{tmp_path}/store", "--memtable-size", "256kB"]

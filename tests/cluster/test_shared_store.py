@@ -23,6 +23,7 @@ def store(tmp_path, monkeypatch):
         yield server
 
 
+@pytest.mark.slow
 def test_three_new_nodes_that_start_at_once_share_a_store(tmp_path):
     cluster = nodes.Cluster(nodes.binary(), str(tmp_path), options=["--object-store", "s3://bucket/new"])
     join = ",".join(f"{node.host}:{node.rpc}" for node in map(cluster.node, [1, 2, 3]))
@@ -35,6 +36,7 @@ def test_three_new_nodes_that_start_at_once_share_a_store(tmp_path):
         cluster.stop()
 
 
+@pytest.mark.slow
 def test_a_store_in_trouble_loses_nothing(store, tmp_path):
     options = ["--object-store", "s3://bucket/prefix", "--memtable-size", "256kB"]
 
@@ -72,6 +74,7 @@ def test_a_store_in_trouble_loses_nothing(store, tmp_path):
         assert rows == (len(kept), len(kept), len(kept) * 500)
 
 
+@pytest.mark.slow
 def test_backups_in_a_bucket(store, tmp_path):
     """Made by a cluster that shares another prefix of it, one more after a kill in the midst of one, and restored."""
     options = ["--object-store", "s3://bucket/data", "--archive", "s3://bucket/backups"]

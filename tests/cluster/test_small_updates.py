@@ -46,6 +46,7 @@ def test_unchanged_values_stay_out_of_the_log(tmp_path):
         assert db.execute("SELECT sum(n) FROM docs").fetchone() == (len(rows) * len(statements),)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before_the_crash", ["SELECT 1", "CHECKPOINT", "VACUUM FULL docs"])
 def test_the_values_survive_a_crash(tmp_path, before_the_crash: str):
     """After VACUUM FULL, the replayed entries refer to a segment that no longer exists."""
@@ -63,6 +64,7 @@ def test_the_values_survive_a_crash(tmp_path, before_the_crash: str):
             assert contents(db) == expected
 
 
+@pytest.mark.slow
 def test_followers_clones_and_restores_have_the_values(tmp_path):
     with nodes.cluster(nodes.binary(), tmp_path, 3) as cluster:
         with cluster.connect(2) as db:

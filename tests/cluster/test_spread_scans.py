@@ -135,12 +135,14 @@ def plan_of_one_attempt(session: psycopg.Connection, query: str) -> str:
     return explained
 
 
+@pytest.mark.slow(share=4)
 @pytest.mark.parametrize("query", SPREAD)
 def test_a_spread_query_gives_the_same_rows(session: psycopg.Connection, query: str) -> None:
     plan_of_one_attempt(session, query)
     assert session.execute(query).fetchall() == on_one_node(session, query)
 
 
+@pytest.mark.slow(share=3)
 @pytest.mark.share(2)
 @pytest.mark.parametrize("query", SHUFFLED)
 def test_a_shuffled_query_gives_the_same_rows(session: psycopg.Connection, query: str) -> None:
@@ -176,6 +178,7 @@ def test_kept_plans_are_spread_with_the_values_of_each_run(session: psycopg.Conn
         assert session.execute(query, values, prepare=True).fetchall() == on_one_node(session, query, values)
 
 
+@pytest.mark.slow
 def test_a_transaction_sees_its_own_changes(session: psycopg.Connection) -> None:
     with session.transaction(force_rollback=True):
         session.execute("DELETE FROM sales WHERE id % 3 = 0")
@@ -255,6 +258,7 @@ def test_the_gateway_reads_each_row_once_when_no_node_answers(
                 cluster.signal(number, signal.SIGCONT)
 
 
+@pytest.mark.slow
 @prerequisites.S3
 def test_the_gateway_scans_what_a_cold_node_cannot_fetch(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
@@ -292,6 +296,7 @@ def test_random_queries_give_the_same_rows(session: psycopg.Connection) -> None:
     assert spread > count * 2 / 15
 
 
+@pytest.mark.slow
 def test_a_join_that_exceeds_the_memory_of_its_nodes_spills(tmp_path: pathlib.Path) -> None:
     query = "SELECT count(*), count(a.id), min(a.pad || b.pad) FROM wide a FULL JOIN wide b ON a.id = b.id + 100"
     with shared(tmp_path, 1) as cluster, cluster.connect() as connection:
@@ -307,6 +312,7 @@ def test_a_join_that_exceeds_the_memory_of_its_nodes_spills(tmp_path: pathlib.Pa
                 assert re.search(r"^quiver_temp_files_total [1-9]", metrics.read().decode(), re.MULTILINE)
 
 
+@pytest.mark.slow
 def test_a_node_that_dies_after_rows_were_returned_fails_the_statement(
     cluster: nodes.Cluster, session: psycopg.Connection
 ) -> None:

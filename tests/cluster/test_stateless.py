@@ -78,6 +78,7 @@ def session(cluster: nodes.Cluster) -> Iterator[psycopg.Connection]:
         yield connection
 
 
+@pytest.mark.slow
 def test_small_tables_are_not_spread_unless_the_session_says_so(session: psycopg.Connection) -> None:
     assert "cached=" in plan(session, nearest("docs", 1))
     for mode in ["auto", "off"]:
@@ -85,6 +86,7 @@ def test_small_tables_are_not_spread_unless_the_session_says_so(session: psycopg
         assert not asked(session, nearest("docs", 1))
 
 
+@pytest.mark.slow
 def test_exact_searches_give_the_same_rows_as_without_query_nodes(session: psycopg.Connection) -> None:
     session.execute("SET enable_indexscan = off")
     queries = [
@@ -117,6 +119,7 @@ def test_exact_searches_give_the_same_rows_as_without_query_nodes(session: psyco
         assert asked(session, queries[0])
 
 
+@pytest.mark.slow
 @pytest.mark.share(3)
 @pytest.mark.parametrize(("ty", "method"), [("vector", "hnsw"), ("halfvec", "hnsw"), ("vector", "ivfflat")])
 def test_indexes_find_as_much_as_without_query_nodes(session: psycopg.Connection, ty: str, method: str) -> None:
@@ -178,6 +181,7 @@ def test_no_answer_is_short_while_nodes_are_killed_frozen_and_added(
     cluster.wait_for("it is back", lambda: len(cluster.stateless_states()) == 3)
 
 
+@pytest.mark.slow
 def test_the_gateway_searches_what_a_stalled_node_does_not(tmp_path: pathlib.Path) -> None:
     with shared(tmp_path, 1) as cluster, cluster.connect() as connection:
         create(connection, "docs")
@@ -194,6 +198,7 @@ def test_the_gateway_searches_what_a_stalled_node_does_not(tmp_path: pathlib.Pat
         assert len(cluster.stateless_states()) == 1
 
 
+@pytest.mark.slow
 def test_query_nodes_follow_a_new_leader(cluster: nodes.Cluster) -> None:
     leader = cluster.leader()
     cluster.kill(leader)
@@ -242,6 +247,7 @@ def test_data_nodes_build_indexes_and_another_one_goes_on_when_one_fails(tmp_pat
             cluster.wait_for("both have gone", lambda: not cluster.stateless_states())
 
 
+@pytest.mark.slow
 def test_followers_with_disks_of_their_own_build_indexes(tmp_path: pathlib.Path) -> None:
     with nodes.cluster(nodes.binary(), str(tmp_path), options=["--memtable-size", "256kB"]) as cluster:
         with cluster.connect() as connection:
@@ -261,6 +267,7 @@ def test_followers_with_disks_of_their_own_build_indexes(tmp_path: pathlib.Path)
         assert cluster.execute(nearest("docs", 1, "WHERE tenant > 0"))[0][0] == 1
 
 
+@pytest.mark.slow
 @prerequisites.S3
 def test_nodes_without_state_work_over_a_store_in_trouble(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch

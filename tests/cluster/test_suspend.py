@@ -13,6 +13,7 @@ def cluster(tmp_path_factory):
         yield cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("level", "seconds"), [("strong", 0.1), ("bounded", 1.2)])
 def test_a_read_after_a_suspend_is_as_fresh_as_its_level_promises(cluster, level, seconds):
     leader = cluster.leader()

@@ -7,6 +7,7 @@ from harness import nodes, servers, waiting
 MARK = "only_in_memory"
 
 
+@pytest.mark.slow
 def test_temporary_tables_through_a_follower(tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:
         leader = cluster.leader()

@@ -24,6 +24,7 @@ def raise_counter(connection: psycopg.Connection) -> object:
     return value(connection, "UPDATE counter SET n = n + 1 RETURNING n")
 
 
+@pytest.mark.slow
 def test_a_token_has_what_an_open_or_failed_transaction_has_read(cluster: nodes.Cluster) -> None:
     with cluster.connect(cluster.leader()) as writer, on_follower(cluster) as reader:
         written = raise_counter(writer)

@@ -106,6 +106,7 @@ def tested(request):
         yield started
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("tested", "script"), RUNS, indirect=["tested"], ids=lambda it: getattr(it, "stem", it))
 def test_the_same_is_allowed_and_refused(reference, tested, script):
     differences, roles = [], []

@@ -245,11 +245,13 @@ def metric(connection, name):
     return connection.execute("SELECT value FROM quiver.metrics WHERE name = %s", [name]).fetchone()[0]
 
 
+@pytest.mark.slow(share=8)
 @pytest.mark.parametrize("name", [pytest.param(it, marks=[pytest.mark.long] * (it in VARIANTS)) for it in STATEMENTS])
 def test_statements_give_the_answers_of_postgresql(small, reference_server, name):
     assert digest(small, STATEMENTS[name]) == digest(reference_server, STATEMENTS[name])
 
 
+@pytest.mark.slow
 def test_rows_under_a_savepoint_and_for_triggers_outgrow_the_memory(small, reference_server):
     statements = f"""CREATE TABLE copy (LIKE chunk INCLUDING ALL); CREATE TABLE audit (n bigint);
         CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql
@@ -279,6 +281,7 @@ def test_in_with_many_values_of_unknown_size_is_a_join_in_a_select_list(small):
         assert "Mark" in plan and "array_agg" not in plan, plan
 
 
+@pytest.mark.slow
 def test_a_held_cursor_outgrows_the_memory(small, reference_server):
     moves = ["LAST", "BACKWARD 3", f"ABSOLUTE {EVENTS // 2}", "FORWARD 9000", "RELATIVE -20000", "NEXT", "FIRST"]
     found = []
@@ -298,6 +301,7 @@ def test_a_cursor_that_goes_forward_needs_no_file(small):
         assert metric(connection, "quiver_temp_written_bytes_total") == before
 
 
+@pytest.mark.slow
 def test_a_new_unique_key_is_checked_in_several_passes(small):
     with connect(small) as connection, connection.transaction(force_rollback=True):
         rows = LIMIT_MB * 10_000
@@ -310,6 +314,7 @@ def test_a_new_unique_key_is_checked_in_several_passes(small):
                 connection.execute(f"CREATE UNIQUE INDEX ON keys ({column})")
 
 
+@pytest.mark.slow
 def test_an_index_over_long_keys_is_sorted_in_runs(small):
     with connect(small) as connection:
         connection.execute(
@@ -324,6 +329,7 @@ def test_an_index_over_long_keys_is_sorted_in_runs(small):
         connection.execute("DROP TABLE texts")
 
 
+@pytest.mark.slow
 def test_segments_get_the_file_of_a_new_key_if_it_would_fill_memory(small):
     with connect(small) as connection:
         connection.execute(f"CREATE TABLE keyed AS SELECT generate_series(1, {LIMIT_MB * 2_000}) n")
@@ -352,6 +358,7 @@ def test_a_join_stops_fetching_scattered_rows_that_exceed_the_cache(small):
         assert "IndexJoin" in plan and re.search(r"rows_without_index=[1-9]", plan), plan
 
 
+@pytest.mark.slow
 def test_partition_keys_and_expiry_keep_nothing_for_each_row(tmp_path: pathlib.Path):
     if "QUIVER_BIN" not in os.environ:
         pytest.skip("it needs a server of its own")
@@ -380,12 +387,14 @@ def test_partition_keys_and_expiry_keep_nothing_for_each_row(tmp_path: pathlib.P
     assert max(file.stat().st_size for file in tmp_path.glob("data/checkpoints/*.checkpoint")) < 20_000
 
 
+@pytest.mark.slow
 def test_concurrent_sorts_share_the_memory(small):
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
         results = list(pool.map(lambda _: digest(small, [SORT]), range(3)))
     assert results[0][1] == EVENTS and results.count(results[0]) == 3
 
 
+@pytest.mark.slow
 def test_temporary_files_are_limited_counted_and_removed(small):
     with connect(small) as connection:
         before = metric(connection, "quiver_temp_written_bytes_total")
@@ -400,6 +409,7 @@ def test_temporary_files_are_limited_counted_and_removed(small):
         waiting.until("the files are gone", lambda: metric(connection, "quiver_temp_bytes") == 0)
 
 
+@pytest.mark.slow
 def test_a_large_update_holds_and_passes_on_the_lock_of_every_row(small):
     with connect(small) as large, connect(small) as other, concurrent.futures.ThreadPoolExecutor(1) as pool:
         large.execute("BEGIN; UPDATE event SET owner = -1 WHERE id < 30000; SAVEPOINT s")

@@ -216,6 +216,7 @@ def databases(reference: Session, quiver: Session) -> Iterator[list[str]]:
             connection.execute(f"DROP DATABASE {DATABASE} WITH (FORCE)")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("client", CLIENTS)
 def test_recorded_statements_have_the_same_answers(databases: list[str], client: str) -> None:
     postgres, quiver = map(Client, databases)
@@ -257,6 +258,7 @@ def psql(url: str) -> list[str]:
     return done.stdout.split(f"{SEPARATOR}\n")[1:]
 
 
+@pytest.mark.slow
 def test_meta_commands_of_psql_print_the_same(databases: list[str]) -> None:
     wrong = []
     for command, expected, found in zip(META_COMMANDS, *map(psql, databases), strict=True):

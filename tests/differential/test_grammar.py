@@ -111,6 +111,7 @@ def test_the_synopses_are_valid() -> None:
     assert [statement for statement in synopses() if not is_valid(statement)] == []
 
 
+@pytest.mark.slow
 def test_no_statement_of_the_synopses_is_a_syntax_error(client: Client) -> None:
     wrong = {}
     for statement in synopses():
@@ -128,6 +129,7 @@ def test_no_statement_of_the_synopses_is_a_syntax_error(client: Client) -> None:
     assert wrong == {}
 
 
+@pytest.mark.slow
 def test_no_statement_of_the_tests_is_a_syntax_error(client: Client) -> None:
     statements = statements_of_tests()
     assert len(statements) > 5_000
@@ -137,6 +139,7 @@ def test_no_statement_of_the_tests_is_a_syntax_error(client: Client) -> None:
     assert {it: error for it, error in errors.items() if error[0] == "42601" and " at " in error[1]} == {}
 
 
+@pytest.mark.slow(share=6)
 @pytest.mark.parametrize(
     "template",
     [

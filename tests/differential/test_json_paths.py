@@ -8,6 +8,7 @@ import random
 import re
 
 import psycopg
+import pytest
 from harness import servers
 
 KEYS = ["a", "b", "key", "é"]
@@ -99,6 +100,7 @@ def answer(connection: psycopg.Connection, text: str) -> list[tuple] | str | Non
         return error.sqlstate
 
 
+@pytest.mark.slow
 def test_json_paths(request, server):
     rng, count = random.Random(request.config.getoption("--seed")), request.config.getoption("--queries")
     found, with_values = [], 0

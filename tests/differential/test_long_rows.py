@@ -67,6 +67,7 @@ def temporary_bytes(server):
     return results(server, [], [query])[0][0][0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statements",
     [
@@ -85,6 +86,7 @@ def test_actions_run_in_pieces(both, statements):
     assert temporary_bytes(small) > before
 
 
+@pytest.mark.slow
 def test_the_triggers_of_an_upsert_fire_in_the_order_of_its_rows(both):
     statements = [
         f"CREATE TRIGGER at_once AFTER INSERT OR UPDATE ON page {EACH_ROW}",
@@ -114,6 +116,7 @@ def test_an_action_waits_for_a_writer_and_keeps_its_change(both):
         assert acting.execute("SELECT site, body FROM copy WHERE id = 595").fetchall() == [(None, "new")]
 
 
+@pytest.mark.slow
 def test_each_call_of_a_trigger_scans_its_own_transition_tables(both):
     statements = [
         """CREATE FUNCTION compare() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -129,6 +132,7 @@ def test_each_call_of_a_trigger_scans_its_own_transition_tables(both):
     assert own == expected and len(own[0]) == 18
 
 
+@pytest.mark.slow
 def test_long_values_are_generated_in_small_batches(both):
     # One full batch of these values would exceed the memory limit.
     query = "SELECT n, repeat(md5(n::text), 300) FROM generate_series(1, 8000) n"
@@ -189,6 +193,7 @@ def test_filters_hold_few_long_values_at_once():
             assert peak_kb < 240 << 10, query
 
 
+@pytest.mark.slow
 def test_a_join_that_compares_vectors_spills_them(both):
     statements = [
         "CREATE EXTENSION IF NOT EXISTS vector SCHEMA public",

@@ -95,6 +95,7 @@ def tested(request):
         yield started
 
 
+@pytest.mark.slow
 @pytest.mark.one_of("tested")
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda it: it.stem)
 def test_answers_are_those_of_postgresql(reference, tested, script):
@@ -177,6 +178,7 @@ def random_condition(rng: random.Random, types: dict[str, str], depth: int = 2) 
     return compared if rng.random() < 0.65 else f"{key} {rng.choice(rarer)}"
 
 
+@pytest.mark.slow
 def test_pruning_loses_no_row(request, reference, quiver):
     rng, differences = random.Random(request.config.getoption("--seed")), []
     with (

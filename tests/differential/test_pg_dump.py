@@ -84,6 +84,7 @@ def test_a_plain_dump_loads_into_postgresql(run, source, postgres, expected):
     assert contents(run, moved(run, source, postgres)) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options", [pytest.param(["--format=custom"], marks=pytest.mark.long), ["--format=directory", "--jobs=3"]]
 )
@@ -94,16 +95,19 @@ def test_an_archive_is_restored_in_parallel(run, source, postgres, expected, opt
     assert contents(run, moved(run, copy, postgres, "--column-inserts")) == expected
 
 
+@pytest.mark.slow
 def test_a_dump_of_postgresql_comes_back_unchanged(run, source, postgres, expected):
     copy = moved(run, new_database(postgres, APPLICATION), source)
     assert contents(run, moved(run, copy, postgres)) == expected
 
 
+@pytest.mark.slow
 def test_a_view_keeps_the_names_of_its_columns(run, source, postgres):
     views = new_database(source, 'CREATE VIEW v (a, "B") AS SELECT 1 AS x, 2 UNION SELECT 0, 3 ORDER BY x LIMIT 1')
     assert execute(moved(run, views, postgres), 'SELECT "B", a FROM v') == [(3, 0)]
 
 
+@pytest.mark.slow
 def test_options_of_quiver_come_back_and_do_not_stop_postgresql(run, source, postgres):
     database = new_database(
         source,

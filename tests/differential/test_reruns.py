@@ -18,6 +18,7 @@ TUNED_SEED = 1
 REPEATS = 10
 
 
+@pytest.mark.slow
 def test_reruns(request, tmp_path, reference: Session, quiver: Session):
     seed = request.config.getoption("--seed")
     shown: list[str] = []

@@ -44,6 +44,7 @@ def difference(both, setup, steps, final):
     )
 
 
+@pytest.mark.slow(share=3)
 @pytest.mark.parametrize("name", WRITTEN)
 def test_written_schedules(both, name):
     lines = [line for line in WRITTEN[name].splitlines() if line]
@@ -72,6 +73,7 @@ def is_documented(differing):
     )
 
 
+@pytest.mark.slow
 def test_random_schedules(both, request):
     for sessions in both:
         sessions.configure("RESET search_path")

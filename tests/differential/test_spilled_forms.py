@@ -89,11 +89,13 @@ def compare(both, statement):
         assert answer(ours, statement) == expected, statement
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("statement", STATEMENTS, ids=range(len(STATEMENTS)))
 def test_statement(both, statement):
     compare(both, statement)
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.share(3)
 @pytest.mark.parametrize("column", ["i", "s", "f", "d", "v", "day"])
 def test_comparisons_with_all_rows_of_a_subquery(both, column):
@@ -103,6 +105,7 @@ def test_comparisons_with_all_rows_of_a_subquery(both, column):
         compare(both, f"SELECT id, {', '.join(tests)} FROM t WHERE id < 13 ORDER BY id")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sides", [(120, 9), (9, 120), (120, 0), (0, 120)], ids=str)
 def test_joins_without_keys(both, sides):
     a, b = (f"(SELECT * FROM t WHERE id <= {rows} UNION ALL SELECT * FROM t WHERE id < {rows} / 2)" for rows in sides)
@@ -117,6 +120,7 @@ def test_joins_without_keys(both, sides):
     assert answer(both[0], f"{full} ORDER BY 1, 2") == expected
 
 
+@pytest.mark.slow
 @pytest.mark.share(3)
 @pytest.mark.parametrize("row", ["i, s", "d, id / 2, s", "f, i", "v, day, i"])
 def test_a_row_with_nulls_in_a_subquery(both, row):

@@ -110,6 +110,7 @@ def test_file(request, reference: Session, quiver: Session, path: pathlib.Path):
     findings.check_open(lambda file: file == path.stem)
 
 
+@pytest.mark.slow
 def test_generated(request, reference: Session, quiver: Session):
     option = request.config.getoption
     seed, every = option("--seed"), option("--all-statements")

@@ -136,6 +136,7 @@ def pair(publisher, cluster) -> Iterator[Pair]:
         yield made
 
 
+@pytest.mark.slow
 def test_rows_of_many_types_are_copied_and_changed(pair: Pair) -> None:
     values = r"""E'a\tb\\\n\\N é', 'ab', 1.50, 'NaN', '2020-01-01 10:00+02', '1 mon -2 days', '\x00ff', '{"a": [1]}',
         '{a,NULL,"b c"}', 'glad', '{sad}', 7, 'Ab', '[1,2]', '[1,2]', '{1:1}/3', '101', '(1,2)', '0/10',
@@ -173,6 +174,7 @@ def test_rows_of_many_types_are_copied_and_changed(pair: Pair) -> None:
     assert pair.here("SELECT subname FROM pg_stat_subscription JOIN pg_stat_activity USING (pid)") == [("sub",)]
 
 
+@pytest.mark.slow
 def test_unchanged_large_vectors_are_kept(pair: Pair) -> None:
     pair.there(f"""CREATE TABLE docs (id int PRIMARY KEY, n int, v vector(768));
         CREATE TABLE whole (LIKE docs); ALTER TABLE whole REPLICA IDENTITY FULL;
@@ -195,6 +197,7 @@ def test_unchanged_large_vectors_are_kept(pair: Pair) -> None:
     assert "resync" in pair.stops("no longer has the row")
 
 
+@pytest.mark.slow
 def test_column_lists_partitions_and_truncate(pair: Pair) -> None:
     events = """CREATE TABLE events (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);
         CREATE TABLE early PARTITION OF events FOR VALUES FROM (0) TO ({}); CREATE TABLE late PARTITION OF events DEFAULT"""
@@ -217,6 +220,7 @@ def test_column_lists_partitions_and_truncate(pair: Pair) -> None:
     assert pair.here("TABLE notes") == [(1,)]
 
 
+@pytest.mark.slow
 def test_local_definitions_are_kept(pair: Pair) -> None:
     pair.there(f"""{DOCS}; ALTER TABLE docs REPLICA IDENTITY FULL; CREATE TABLE tags (id int PRIMARY KEY, n int UNIQUE);
         CREATE TABLE log (j json, n int); ALTER TABLE log REPLICA IDENTITY FULL;
@@ -237,6 +241,7 @@ def test_local_definitions_are_kept(pair: Pair) -> None:
     assert pair.here("SELECT id, note, size FROM docs ORDER BY id") == [(1, "mine", 4), (2, "new", 0)]
 
 
+@pytest.mark.slow
 def test_added_columns_and_tables_are_followed(pair: Pair) -> None:
     pair.there(DOCS)
     pair.subscribe()
@@ -255,6 +260,7 @@ def test_added_columns_and_tables_are_followed(pair: Pair) -> None:
 RESYNC = "ALTER SUBSCRIPTION sub REFRESH PUBLICATION WITH (resync = true)"
 
 
+@pytest.mark.slow
 @pytest.mark.share(2)
 @pytest.mark.parametrize(
     ("change", "words", "remedy"),
@@ -287,6 +293,7 @@ def test_a_change_that_cannot_be_followed_stops_it(pair: Pair, change: str, word
     pair.assert_equal("docs")
 
 
+@pytest.mark.slow
 def test_a_newly_published_column_needs_a_copy(pair: Pair) -> None:
     pair.there(DOCS)
     pair.subscribe("TABLE docs (id)")
@@ -297,6 +304,7 @@ def test_a_newly_published_column_needs_a_copy(pair: Pair) -> None:
     pair.assert_equal("docs")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("row", ["(9, 'taken')", "(8, NULL)"])
 def test_a_refused_transaction_can_be_skipped(pair: Pair, row: str) -> None:
     pair.there(DOCS)
@@ -326,6 +334,7 @@ def test_a_value_is_not_cut_to_fit_a_nested_domain(pair: Pair) -> None:
     assert pair.here("SELECT code FROM codes") == [("abc",)]
 
 
+@pytest.mark.slow
 def test_a_slot_that_is_ahead_or_lost_needs_a_copy(pair: Pair) -> None:
     pair.there(DOCS)
     pair.subscribe()
@@ -341,6 +350,7 @@ def test_a_slot_that_is_ahead_or_lost_needs_a_copy(pair: Pair) -> None:
         pair.assert_equal("docs")
 
 
+@pytest.mark.slow
 def test_a_lost_position_needs_a_copy(pair: Pair) -> None:
     pair.there(DOCS)
     pair.subscribe()
@@ -363,6 +373,7 @@ def test_functions_of_other_roles_run_only_if_they_are_trusted(pair: Pair) -> No
     pair.assert_equal("docs")
 
 
+@pytest.mark.slow
 def test_an_idle_subscription_releases_the_log(pair: Pair) -> None:
     pair.there(f"{DOCS}; CREATE TABLE unpublished (n int)")
     pair.subscribe("TABLE docs")
@@ -375,6 +386,7 @@ def test_an_idle_subscription_releases_the_log(pair: Pair) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_copies_of_the_database_leave_the_slot_alone(pair: Pair, tmp_path: pathlib.Path) -> None:
     pair.there(DOCS)
     pair.subscribe()
@@ -402,6 +414,7 @@ def test_copies_of_the_database_leave_the_slot_alone(pair: Pair, tmp_path: pathl
         other.execute(f"DROP DATABASE {pair.name} WITH (FORCE)")
 
 
+@pytest.mark.slow
 def test_the_password_is_hidden(pair: Pair) -> None:
     pair.there(DOCS)
     pair.subscribe()
@@ -582,6 +595,7 @@ def survive(pair: Pair, kills: int) -> None:
     pair.assert_equal("accounts", "journal")
 
 
+@pytest.mark.slow
 def test_each_transaction_is_applied_once_and_whole_across_kills(pair: Pair) -> None:
     survive(pair, 3)
 

@@ -5,6 +5,7 @@ QUIVER_TEXTS=20000 pytest tests/differential/test_text_search.py --seed=7
 
 import os
 
+import pytest
 from harness import runs
 from harness.answers import Session, Statement, both
 from text_samples import CALLS, calls
@@ -19,6 +20,7 @@ def statements(seed: int):
         yield Statement(CALLS[call.name], call.name, binary="rank" in call.name, parameters=parameters)
 
 
+@pytest.mark.slow
 def test_text_search(request, reference: Session, quiver: Session):
     for session in (reference, quiver):
         session.run(Statement("SET client_min_messages = warning", "setup"))

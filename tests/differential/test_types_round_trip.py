@@ -73,6 +73,7 @@ def dump(server):
     return run("pg_dump", server, "--restrict-key=same")
 
 
+@pytest.mark.slow
 def test_dumps_in_both_directions(server, postgres, database):
     expected = dump(database(postgres, f"CREATE EXTENSION vector; {SCHEMA}"))
     for script in [SCHEMA, expected]:
@@ -109,6 +110,7 @@ def test_binary_forms(server, postgres, database):
     assert copied(ours) == copied(theirs)
 
 
+@pytest.mark.slow
 def test_a_dump_names_the_operators_of_citext(server, database):
     schema = """CREATE EXTENSION citext;
         CREATE DOMAIN word AS citext CHECK (VALUE ~ '^[a-z]+$');
@@ -132,6 +134,7 @@ GRIDS = """
     INSERT INTO t VALUES (1, '{{1,2},{3,NULL}}', '{{{a}},{{"b c"}}}', '01:02:03.456-05:30'), (2, '{1}', DEFAULT, DEFAULT)"""
 
 
+@pytest.mark.slow
 def test_a_dump_keeps_the_dimensions_of_arrays(server, postgres, database):
     script = dump(database(server, GRIDS))
     assert "s character varying(3)[][]" in script
@@ -200,6 +203,7 @@ def test_drivers_find_hstore(server, database):
     assert asyncio.run(in_binary()) == value
 
 
+@pytest.mark.slow
 def test_a_dump_names_the_members_of_hstore(server, database):
     schema = """CREATE SCHEMA extensions; CREATE EXTENSION hstore SCHEMA extensions; SET search_path = public, extensions;
         CREATE TABLE t (h hstore DEFAULT 'a=>1' CHECK (h ? 'a'), g text GENERATED ALWAYS AS (h -> 'a') STORED);

@@ -94,6 +94,7 @@ def both(reference_server):
         reference.execute("DROP SCHEMA windows CASCADE")
 
 
+@pytest.mark.slow
 def test_random_windows_agree(both, request):
     draw = random.Random(request.config.getoption("--seed"))
     differences = []

@@ -10,6 +10,8 @@ T = TypeVar("T")
 
 SEED = int(os.environ.get("QUIVER_SEED", "1"))
 IS_LONG = os.environ.get("QUIVER_LONG") == "1"
+# The default mode of `scripts/test` has to fit into the time of CI.
+SKIPS_SLOW = os.environ.get("QUIVER_SKIP_SLOW") == "1"
 
 
 def sized(usual: T, long: T) -> T:

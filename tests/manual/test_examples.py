@@ -57,6 +57,7 @@ def optional_programs(page: Path) -> set[str]:
     return set(re.findall(r"\b(?:curl|openssl)\b", scripts))
 
 
+@pytest.mark.slow(share=3)
 @pytest.mark.parametrize(
     "page",
     [pytest.param(page, marks=needs.program(*optional_programs(page))) for page in PAGES_WITH_EXAMPLES],
@@ -67,6 +68,7 @@ def test_examples_run_as_printed(binary: str, tmp_path: Path, page: Path) -> Non
         follow(page, terminal)
 
 
+@pytest.mark.slow
 def test_the_guide_embeds_the_texts_of_a_postgresql(binary: str, tmp_path: Path) -> None:
     with (
         servers.pgvector(wal_level="logical") as source,
@@ -75,6 +77,7 @@ def test_the_guide_embeds_the_texts_of_a_postgresql(binary: str, tmp_path: Path)
         follow(EMBEDDINGS, terminal)
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("page", FROM_PGVECTOR, ids=pages.name_of)
 def test_the_guide_moves_a_pgvector_database(binary: str, tmp_path: Path, page: Path) -> None:
     with (

@@ -37,6 +37,7 @@ USES = [
 
 
 # Later releases check privileges from the start.
+@pytest.mark.slow
 @pytest.mark.parametrize("version", ["cbaf92c", "639e159", "2da26a9"])
 def test_roles_keep_their_access_until_the_database_is_tightened(tmp_path, version):
     released.unpack(released.ARCHIVES / version / "stopped.tar.xz", tmp_path)

@@ -7,6 +7,7 @@ import pytest
 from harness import nodes, released
 
 
+@pytest.mark.slow
 @pytest.mark.one_of("version")
 @pytest.mark.parametrize("version", released.versions())
 def test_a_backup_of_a_released_folder_is_whole(tmp_path, version: str) -> None:
