@@ -17,12 +17,13 @@ use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalSortExpr;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::{Distribution, ExecutionPlan};
 use std::sync::Arc;
 
 /// The rows that the first stage of a cursor finds.
@@ -73,7 +74,7 @@ impl Demand {
                 has_rows_ahead: false,
                 ..self
             },
-            None if plan.is::<ProjectionExec>() || plan.name() == "OutputRequirementExec" => self,
+            None if plan.is::<ProjectionExec>() || plan.is::<OutputRequirementExec>() => self,
             // Its other inputs are subqueries, whose sorts have no more use for a search than any other.
             None if plan.name() == SCALAR_SUBQUERIES => Demand { is_limited: false, ..self },
             None if plan.name() == LOCK_ROWS => Demand { is_limited: false, ..self },
@@ -125,10 +126,31 @@ fn searched(plan: Plan, demand: Demand, above: Option<&RepeatedSorts>) -> Result
                 Some(input) => Some(replace_children_if_necessary(plan.clone(), vec![input])?),
                 None => below_rank(&plan, filter, demand)?,
             },
-            _ => None,
+            _ => without_required_order(&plan)?,
         };
         Ok(replaced(better, plan))
     })
+}
+
+/// Drops the requirement for the order of a search that has replaced the query's sort, if DataFusion cannot tell that it is met.
+/// DataFusion fails to analyse a key with a constant array of vectors, and its new sort would order ties differently on each page.
+fn without_required_order(plan: &Plan) -> Result<Option<Plan>> {
+    let Some(required) = plan.downcast_ref::<OutputRequirementExec>() else { return Ok(None) };
+    let search = required.input();
+    let properties = search.properties();
+    if search.is::<SearchExec>()
+        && let Some(order) = properties.output_ordering()
+        && !properties.equivalence_properties().ordering_satisfy(order.clone())?
+    {
+        let (input, fetch) = (search.clone(), required.fetch());
+        return Ok(Some(Arc::new(OutputRequirementExec::new(
+            input,
+            None,
+            Distribution::SinglePartition,
+            fetch,
+        ))));
+    }
+    Ok(None)
 }
 
 /// A plan whose rows include the first ones by a key.
