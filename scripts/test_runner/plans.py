@@ -27,6 +27,7 @@ PROGRAMS = {
 SLOW_DUMPS = "test_dumps.py or pginstall18 or pg_dumpall"
 # The default mode leaves out these tests of the server's binary, as it does the Python tests marked `slow`.
 SLOW_SERVER_TESTS = [
+    "sql::files_answer_the_same_through_a_follower",
     "sql::files_answer_the_same_when_they_spill",
     "sql::files_answer_the_same_without_optimizations",
     "wordnet::the_same_from_a_bucket",

@@ -123,7 +123,7 @@ def test_answers_are_those_of_a_warm_node(store: Store) -> None:
         assert sum(nodes.file_sizes(store.bucket.folder.parent / "data/cache").values()) <= 1 << 20
 
 
-@pytest.mark.slow(share=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("table", ["t", "clone"])
 def test_a_selective_statement_reads_a_small_part_of_its_index_once(store: Store, table: str) -> None:
     with store.start(*SMALL_CACHE) as db:

@@ -97,6 +97,7 @@ def binary() -> str:
     pytest.skip("QUIVER_BIN names no server that may be killed")
 
 
+@pytest.mark.slow
 def test_nothing_is_ever_left_without_its_parent_or_there_twice(binary: str, tmp_path: pathlib.Path) -> None:
     written: list[int] = []
     for round_number in range(ROUNDS):

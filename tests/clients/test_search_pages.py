@@ -34,6 +34,7 @@ SEARCHES = [
 ]
 
 
+@pytest.mark.slow(share=2)
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_pages_have_each_row_once(admin, layout):
     clause, *bounds = LAYOUTS[layout]

@@ -125,6 +125,7 @@ def test_a_publish_names_what_a_majority_has_then(cluster):
     lose_leader_after_rewrite(cluster, replace)
 
 
+@pytest.mark.slow
 def test_what_came_to_nothing_is_deleted_everywhere(tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:
         with cluster.connect() as connection:

@@ -245,7 +245,7 @@ def metric(connection, name):
     return connection.execute("SELECT value FROM quiver.metrics WHERE name = %s", [name]).fetchone()[0]
 
 
-@pytest.mark.slow(share=8)
+@pytest.mark.slow(share=16)
 @pytest.mark.parametrize("name", [pytest.param(it, marks=[pytest.mark.long] * (it in VARIANTS)) for it in STATEMENTS])
 def test_statements_give_the_answers_of_postgresql(small, reference_server, name):
     assert digest(small, STATEMENTS[name]) == digest(reference_server, STATEMENTS[name])
