@@ -255,6 +255,11 @@ impl BoundConflict {
             {
                 return Box::pin(self.write_in_halves(ctx, run, target, batch, written)).await;
             }
+            Err(error) if error.state() == SqlState::UNIQUE_VIOLATION => {
+                // A row whose key cannot be computed has missed its conflict, so the error of that key comes first.
+                leaf.map_or_else(|| checks.check_indexes(batch), |leaf| leaf.completed(batch).map(drop))?;
+                return Err(error);
+            }
             outcome => outcome?,
         };
         let positions: Vec<usize> = outcome.inserted.iter().map(|(position, _)| *position).collect();
