@@ -221,3 +221,23 @@ def test_a_damaged_file_comes_back_from_another_node(three, tmp_path):
         connection.execute(f"BACKUP TO '{tmp_path}/backups'")
         assert file.read_bytes() == intact
     assert [copy.read_bytes() for copy in (tmp_path / "backups").rglob("*.parquet")] == [intact]
+
+
+@pytest.mark.slow
+def test_a_retry_succeeds_after_damage_to_an_open_file(three):
+    three.execute("CREATE TABLE t AS SELECT id, md5(id::text) AS body FROM generate_series(1, 20000) id")
+    three.execute("VACUUM t")
+    three.wait_whole(3)
+    (file,) = three.nodes[three.leader()].folder.rglob("*.parquet")
+    intact = file.read_bytes()
+    query = "SELECT count(*) FROM t WHERE body = md5(id::text)"
+    with psycopg.connect(three.conninfo(three.leader()), autocommit=True) as connection:
+        # This opens the file, but does not decode the texts that make up most of it.
+        assert connection.execute("SELECT count(*) FROM t WHERE id % 2 = 0").fetchone() == (10000,)
+        with file.open("r+b") as opened:
+            opened.seek(len(intact) // 4)
+            opened.write(bytes(len(intact) // 2))
+        with pytest.raises(psycopg.errors.DataCorrupted):
+            connection.execute(query)
+        assert connection.execute(query).fetchone() == (20000,)
+    assert file.read_bytes() == intact
