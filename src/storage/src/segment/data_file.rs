@@ -11,6 +11,7 @@ use crate::damage::surviving;
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::concat;
 use arrow::datatypes::SchemaRef;
+use arrow::error::ArrowError;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{
     ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder, RowSelection,
@@ -269,8 +270,13 @@ impl DataFile {
                 .with_row_selection(selection)
                 .with_batch_size(array_rows)
                 .build()?;
-        let arrays: Vec<ArrayRef> =
-            reader.map(|batch| Ok(batch?.column(0).clone())).collect::<Result<_, ParquetError>>()?;
+        // The reader wraps the errors of its decoders, which mean that the file is damaged.
+        let unwrapped = |error: ArrowError| match error {
+            ArrowError::ParquetError(text) => ParquetError::General(text),
+            other => other.into(),
+        };
+        let arrays = reader.map(|batch| batch.map(|it| it.column(0).clone()));
+        let arrays: Vec<ArrayRef> = arrays.collect::<Result<_, _>>().map_err(unwrapped)?;
         let decoded: usize = arrays.iter().map(|array| array.len()).sum();
         if decoded != rows {
             return Err(ParquetError::General(format!("decoded {decoded} rows of {rows}")));
