@@ -29,6 +29,9 @@ SEARCHES = [
     f"id FROM notes ORDER BY {FUSED}",
     f"id, (SELECT name FROM tenants t WHERE t.tenant = notes.tenant) FROM notes ORDER BY {FUSED}",
     f"id, unnest(ARRAY[tenant]) FROM notes ORDER BY {SCORE}",
+    f"DISTINCT id, {SCORE} FROM notes ORDER BY 2",
+    f"DISTINCT id, {SCORE} FROM {JOINED} ORDER BY 2",
+    "DISTINCT id, terms <#> '{1:1}/2' FROM notes ORDER BY 2",
     "id FROM notes ORDER BY terms <#> '{1:1}/2'",
     "id FROM notes ORDER BY tokens @# ARRAY['[1,0]']::vector[]",
 ]
@@ -63,6 +66,17 @@ def test_pages_have_each_row_once(admin, layout):
                 pages = [admin.execute(f"SELECT {search} LIMIT {PAGE} OFFSET {at}") for at in range(0, ROWS, PAGE)]
                 found = sorted(row[0] for page in pages for row in page)
                 assert found == list(range(1, ROWS + 1)), (search, uses_indexes)
+
+
+@pytest.mark.parametrize("value", ["n::numeric", "n::text::bytea", "int4range(0, n)"])
+def test_pages_have_each_partner_of_a_row_once(admin, value):
+    admin.execute("CREATE TABLE notes (id int PRIMARY KEY, v vector(2))")
+    admin.execute("CREATE INDEX ON notes USING hnsw (v vector_l2_ops)")
+    admin.execute("INSERT INTO notes VALUES (0, '[0,0]'), (1, '[1,0]')")
+    admin.execute(f"CREATE TABLE parts AS SELECT n % 2 AS id, {value} AS part FROM generate_series(1, {ROWS}) n")
+    search = "SELECT part FROM notes JOIN parts USING (id) ORDER BY v <-> '[0,0]'"
+    pages = [admin.execute(f"{search} LIMIT {PAGE} OFFSET {at}") for at in range(0, ROWS, PAGE)]
+    assert len({part for page in pages for (part,) in page}) == ROWS
 
 
 def test_a_page_beyond_the_matches_fetches_few_rows(admin):

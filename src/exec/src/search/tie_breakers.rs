@@ -52,10 +52,9 @@ pub(super) fn with_total_order(sort: &SortExec, input: Plan, k: usize, shared: &
     Arc::new(SortExec::new(order, input).with_fetch(Some(k)))
 }
 
-/// The columns that are cheap to compare.
+/// The columns that are cheap to compare, which are all but dense vectors, arrays and records.
 fn plain_columns(plan: &Plan) -> Vec<Expression> {
-    let is_plain =
-        |ty: &DataType| ty.is_primitive() || matches!(ty, DataType::Utf8 | DataType::FixedSizeBinary(_));
+    let is_plain = |ty: &DataType| !ty.is_nested() && !ty.is_null();
     let schema = plan.schema();
     let plain = schema.fields().iter().enumerate().filter(|(_, field)| is_plain(field.data_type()));
     plain.map(|(at, field)| Arc::new(Column::new(field.name(), at)) as Expression).collect()
