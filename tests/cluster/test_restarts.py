@@ -1,5 +1,7 @@
 """One node after the other is started again, by what the nodes say of themselves and nothing else, while clients write."""
 
+import contextlib
+import signal
 import subprocess
 import time
 import urllib.error
@@ -30,8 +32,7 @@ def test_nodes_say_when_the_next_one_may_be_restarted(tmp_path):
         for node in list(cluster.nodes.values()):
             cluster.wait_for("its turn", lambda node=node: may_restart(node))
             cluster.terminate(node.number)
-            # The leader has to see the connection close, which takes a moment on a busy machine. An overdue report takes 1.5 s.
-            time.sleep(0.2)
+            # A node tells the leader before it stops, so the very next answer is right.
             others = [other for other in cluster.nodes.values() if other is not node]
             assert not any(may_restart(other) for other in others)
             cluster.start(node.number)
@@ -63,6 +64,25 @@ def test_nodes_say_when_the_next_one_may_be_restarted(tmp_path):
         cluster.wait_for("only the dead node may restart", lambda: listed_verdicts() == ["f", "f", "t"])
         cluster.wait_for("two nodes are alive", lambda: alive_metrics() == ["0", "1", "1"])
         cluster.start(victim)
+
+
+def test_no_other_node_may_restart_during_a_slow_shutdown(tmp_path):
+    with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:
+        cluster.wait_for("all may restart", lambda: all(map(may_restart, cluster.nodes.values())))
+        leader = cluster.leader()
+        stopping = next(number for number in cluster.nodes if number != leader)
+        reason = f"may restart: no, node {cluster.number_of(stopping)} is stopping"
+        others = [node for node in cluster.nodes.values() if node.number != stopping]
+        sleeps = "SELECT 1 FROM pg_stat_activity WHERE state = 'active' AND query = 'SELECT pg_sleep(60)'"
+        with contextlib.closing(cluster.connect_follower(stopping)) as busy:
+            # The shutdown waits for this statement.
+            busy.pgconn.send_query(b"SELECT pg_sleep(60)")
+            with cluster.connect_follower(stopping) as db:
+                cluster.wait_for("the statement runs", lambda: db.execute(sleeps).fetchall())
+            cluster.signal(stopping, signal.SIGTERM)
+            cluster.wait_for("the others are needed", lambda: all(reason in ask(node, "/readyz") for node in others))
+            assert cluster.nodes[stopping].process.poll() is None
+            assert cluster.execute("SELECT count(*) FROM quiver.nodes WHERE is_draining") == [(0,)]
 
 
 def test_a_sequence_at_its_least_value_can_be_dumped_after_a_restart(tmp_path):

@@ -104,6 +104,11 @@ pub(crate) struct Nodes {
     pub(crate) taken: tokio::sync::Mutex<mpsc::Receiver<PassedSession>>,
     /// Whether the node is draining before a stop: it gives up its leadership and accepts no sessions.
     pub(crate) is_draining: AtomicBool,
+    /// Whether the node has announced its stop. It still votes and finishes its statements, but the others must not rely on it.
+    pub(crate) will_stop: AtomicBool,
+    /// The connection for this node's reports, with the leader that it goes to. It is locked while a report is built and sent, so
+    /// that an older report never overtakes a newer one.
+    pub(crate) report_line: tokio::sync::Mutex<Option<(NodeId, Stream)>>,
     /// The addresses at which to look for other nodes while there is no leader.
     pub(crate) join: Vec<String>,
     /// Set if the other nodes have removed this one: the time at which they first said so, and the error.
@@ -162,6 +167,8 @@ impl Nodes {
             passed,
             taken: tokio::sync::Mutex::new(taken),
             is_draining: AtomicBool::new(false),
+            will_stop: AtomicBool::new(false),
+            report_line: tokio::sync::Mutex::default(),
             join,
             expelled: Mutex::default(),
             removing: tokio::sync::Mutex::default(),

@@ -121,6 +121,7 @@ impl Server {
             async move {
                 let stopped = async {
                     stop.cancelled().await;
+                    cluster.announce_stop().await;
                     // The node that stops last has no quorum, so it could not upload the last checkpoint.
                     if cluster.replica().has_other_nodes() {
                         cluster.bucket_sync().checkpoint_to_store().await;
@@ -130,7 +131,7 @@ impl Server {
                 };
                 tokio::select! {
                     () = stopped => {}
-                    () = failed(&cluster) => {}
+                    () = failed(&cluster) => cluster.announce_stop().await,
                 }
                 stop.cancel();
                 stopping.cancel();

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Nodes report twice a second. One that is late may be dead.
-const REPORT_AGE_MAX: Duration = Duration::from_millis(1_500);
+pub(super) const REPORT_AGE_MAX: Duration = Duration::from_millis(1_500);
 /// How long the leader may take to respond. It is below the one second for which a load balancer's health check waits.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
@@ -77,6 +77,7 @@ impl Nodes {
         };
         let obstacles = [
             (report.has_failed, "has failed"),
+            (report.is_stopping, "is stopping"),
             (report.is_draining, "is drained"),
             (statuses.iter().any(is_behind), "is still catching up"),
             (report.missing_objects > 0, "is still fetching objects"),

@@ -124,18 +124,17 @@ async fn open_node(
 
 /// Reports this node's status to the leader. On the leader, also reconciles the groups' replicas with the member list.
 async fn serve_cluster(cluster: Weak<Cluster>) {
-    let mut line = None;
     loop {
         tokio::time::sleep(ROUND).await;
         let Some(cluster) = cluster.upgrade() else { return };
         let Some(nodes) = cluster.replica.nodes.clone() else { return };
         if cluster.replica.is_stopping() {
+            *nodes.report_line.lock().await = None;
             return;
         }
         look_for_nodes(&nodes).await;
         cluster.read_snapshots.refresh(ROUND).await;
-        if let Err(error) = report_to_leader(&cluster, &nodes, &mut line).await {
-            line = None;
+        if let Err(error) = report_to_leader(&cluster, &nodes).await {
             nodes.note_refusal(&error);
         }
         if cluster.leadership.is_serving() {

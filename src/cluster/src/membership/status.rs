@@ -2,6 +2,7 @@
 
 use super::Membership;
 use super::keeper::SILENCE_MAX;
+use super::restarts::REPORT_AGE_MAX;
 use crate::Cluster;
 use crate::meta::Member;
 use crate::nodes::ask::{Answer, NodeRequest, Report, ask, ask_on};
@@ -9,8 +10,8 @@ use crate::nodes::clock_offset::clock_ms;
 use crate::nodes::{Nodes, Purpose};
 use crate::workers::{Link, WorkerRole};
 use quiver_base::{Error, GroupId, LogIndex, NodeId, Result, SqlState};
-use quiver_rpc::Stream;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 /// A node counts as caught up if its report lags by at most this many entries.
@@ -85,6 +86,8 @@ impl Nodes {
 
 fn build_report(cluster: &Cluster, nodes: &Nodes) -> Report {
     let statuses = cluster.replica.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
+    let is_stopping = nodes.will_stop.load(Ordering::Acquire);
+    let is_idle = cluster.workers.takes_jobs() && cluster.workers.executor.has_time_to_spare();
     Report {
         address: nodes.endpoint.address().to_owned(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -93,43 +96,60 @@ fn build_report(cluster: &Cluster, nodes: &Nodes) -> Report {
         disk_free: cluster.replica.disk.free(),
         disk_reserve: Some(cluster.replica.disk.reserve()),
         follower_reads: Some(cluster.read_snapshots.follower_reads()),
-        is_draining: nodes.is_draining(),
+        is_draining: nodes.is_draining() || is_stopping,
         has_failed: cluster.replica.has_failed(),
-        takes_jobs: cluster.workers.takes_jobs() && cluster.workers.executor.has_time_to_spare(),
+        takes_jobs: is_idle && !is_stopping,
         jobs: Some(cluster.workers.executor.jobs_done()),
         scans: Vec::new(),
         clock: None,
         is_streaming: cluster.replica.is_streaming(),
+        is_stopping,
     }
 }
 
-/// Sends this node's report to the leader. `line` is the connection, which is reused until the leader changes.
-pub(super) async fn report_to_leader(
-    cluster: &Cluster,
-    nodes: &Nodes,
-    line: &mut Option<(NodeId, Stream)>,
-) -> Result<()> {
+/// Sends this node's report to the leader. The connection is reused until it fails or the leader changes.
+pub(super) async fn report_to_leader(cluster: &Cluster, nodes: &Nodes) -> Result<()> {
+    let mut line = nodes.report_line.lock().await;
     let Some(leader) = *nodes.leader.borrow() else { return Ok(()) };
+    let open = line.take().filter(|(node, _)| *node == leader);
     let report = build_report(cluster, nodes);
     if leader == nodes.node {
         nodes.reports.lock().insert(leader, (Instant::now(), report));
         return Ok(());
     }
-    if line.as_ref().is_none_or(|(node, _)| *node != leader) {
-        *line = Some((leader, nodes.call(leader, Purpose::Ask, Vec::new()).await?));
-    }
-    let Some((_, stream)) = line else { return Ok(()) };
+    let mut stream = match open {
+        Some((_, stream)) => stream,
+        None => nodes.call(leader, Purpose::Ask, Vec::new()).await?,
+    };
     let missing_objects = report.missing_objects.max(report.is_streaming.into());
     let report =
         Report { scans: cluster.usage().take_scans(), clock: Some(clock_ms()), missing_objects, ..report };
-    match ask_on(stream, &NodeRequest::Report(report)).await? {
+    match ask_on(&mut stream, &NodeRequest::Report(report)).await? {
         Answer::Never(why) => {
             nodes.note_refusal(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));
         }
         // An earlier report may have been refused while this node's old address was mistaken for another node's.
         _ => nodes.forget_refusal(),
     }
+    *line = Some((leader, stream));
     Ok(())
+}
+
+impl Cluster {
+    /// Tells the leader that this node is about to stop, so that no other node is told that it may restart in the meantime. Waits
+    /// until the leader knows, or until it regards the node's last report as overdue anyway.
+    pub async fn announce_stop(self: &Arc<Self>) {
+        let Some(nodes) = self.replica.nodes.clone() else { return };
+        nodes.will_stop.store(true, Ordering::Release);
+        let (cluster, threads) = (self.clone(), nodes.threads().clone());
+        let report = threads.spawn(async move {
+            // A failure closes the connection, and the leader then regards the node as silent.
+            if let Err(error) = report_to_leader(&cluster, &nodes).await {
+                tracing::debug!(%error, "the leader could not be told that this node is stopping");
+            }
+        });
+        let _overdue = tokio::time::timeout(REPORT_AGE_MAX, report).await;
+    }
 }
 
 impl Membership {
@@ -235,7 +255,7 @@ impl Membership {
                     "learner"
                 },
                 is_alive: node == nodes.node || report.is_some_and(|(is_new, _)| is_new),
-                is_draining: report.is_some_and(|(_, report)| report.is_draining),
+                is_draining: report.is_some_and(|(_, report)| report.is_draining && !report.is_stopping),
                 leads,
                 lag: report.map(|(_, report)| lag(report)),
                 version: member.release.clone(),

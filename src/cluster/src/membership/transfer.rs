@@ -76,7 +76,7 @@ impl Membership {
             return refused("it has not reported recently");
         }
         if nodes.missing_objects_of(node).is_none() {
-            return refused("it is drained, or has failed");
+            return refused("it is drained, is stopping, or has failed");
         }
         let raft = self.replica.proposer.raft()?;
         let _no_leases = self.read_snapshots.suspend_read_leases().await;

@@ -107,6 +107,10 @@ pub(crate) struct Report {
     /// not promote it either.
     #[serde(default)]
     pub(crate) is_streaming: bool,
+    /// Whether the node has begun to stop. It then also claims to be drained, so that a leader of an earlier release neither
+    /// relies on it nor hands the leadership to it.
+    #[serde(default)]
+    pub(crate) is_stopping: bool,
 }
 
 /// The response to a request.
