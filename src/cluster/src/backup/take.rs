@@ -107,14 +107,20 @@ impl Backups {
 
     /// Takes a backup into a directory or a bucket, without blocking writes. Dropping the future cancels the backup.
     pub async fn back_up(&self, place: &str, progress: Arc<BackupProgress>) -> Result<TakenBackup> {
-        let result = self.take_backup(place, progress).await;
+        let begun = boot_time();
+        let result = self.take_backup(place, progress, move || boot_time().saturating_sub(begun)).await;
         self.record.note(place, &result);
         result
     }
 
-    async fn take_backup(&self, place: &str, progress: Arc<BackupProgress>) -> Result<TakenBackup> {
+    /// `elapsed` returns the time since the backup began.
+    async fn take_backup(
+        &self,
+        place: &str,
+        progress: Arc<BackupProgress>,
+        elapsed: impl FnOnce() -> Duration + Send + 'static,
+    ) -> Result<TakenBackup> {
         let url = url_of(place)?;
-        let begun = boot_time();
         let running = {
             let mut running = self.running.lock();
             if running.is_some() {
@@ -202,7 +208,7 @@ impl Backups {
                 last_entries,
             };
             check_states(&place, &backup).inspect_err(clean_up)?;
-            check_deadline(boot_time().saturating_sub(begun)).inspect_err(clean_up)?;
+            check_deadline(elapsed()).inspect_err(clean_up)?;
             place.finish(&backup)?;
             if let Err(error) = delete_abandoned(&place, at) {
                 tracing::warn!(
@@ -376,4 +382,33 @@ pub(super) async fn on_thread<T: Send + 'static>(
     let done = result.await;
     std::mem::forget(guard);
     done.unwrap_or_else(|_| Err(Error::internal("the backup failed")))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+    use crate::tests::Node;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_backup_that_takes_more_than_seven_days_writes_no_manifest() {
+        let (node, destination) = (Node::new().await, tempfile::tempdir().unwrap());
+        let table = node.table("t").await;
+        node.insert(&table, &[(1, "one")]).await.unwrap();
+        let (backups, place) = (&node.cluster.backups, destination.path().to_str().unwrap());
+        let take = |elapsed: Duration| Box::pin(backups.take_backup(place, Arc::default(), move || elapsed));
+        let stored = || {
+            let (url, replica) = (url_of(place).unwrap(), &backups.replica);
+            let store = BackupStore::open(&url, replica.cluster_id(), &backups.scratch_dir(), &replica.disk);
+            store.unwrap().finished_and_unfinished().unwrap()
+        };
+        let week = Duration::from_hours(7 * 24);
+
+        let error = take(week + Duration::from_secs(1)).await.unwrap_err();
+        assert_eq!(error.state(), SqlState::PROGRAM_LIMIT_EXCEEDED, "{error}");
+        assert_eq!(stored(), (Vec::new(), Vec::new()));
+
+        let taken = take(week).await.unwrap();
+        assert_eq!(stored(), (vec![taken.id], Vec::new()));
+    }
 }

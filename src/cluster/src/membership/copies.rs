@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 
 /// How long a majority may take to store an object, in addition to its transfer time on a slow network. After that, the job fails
@@ -197,6 +197,11 @@ fn head_of(object: &ObjectRef) -> Vec<u8> {
 /// Sends an object to a node, and waits until it is durable there.
 async fn send(nodes: &Nodes, node: NodeId, object: &ObjectRef, file: &Path) -> io::Result<()> {
     let stream = nodes.call(node, Purpose::PutObject, head_of(object)).await.map_err(io::Error::other)?;
+    send_on(stream, file, time_to_store(object)).await
+}
+
+/// Writes a file to a connection, and then waits for the acknowledgement for at most `store_max`.
+async fn send_on(stream: impl AsyncRead + AsyncWrite, file: &Path, store_max: Duration) -> io::Result<()> {
     let (mut answers, mut stream) = tokio::io::split(stream);
     let answer = answers.read_u8();
     tokio::pin!(answer);
@@ -207,7 +212,7 @@ async fn send(nodes: &Nodes, node: NodeId, object: &ObjectRef, file: &Path) -> i
         sent = write_file(&mut stream, file) => {
             sent?;
             // The node syncs the whole object first, which can take longer than a piece.
-            tokio::time::timeout(time_to_store(object), answer).await??
+            tokio::time::timeout(store_max, answer).await??
         }
     };
     match answer {
@@ -336,5 +341,34 @@ impl Write for Blocking {
 
     fn flush(&mut self) -> io::Result<()> {
         self.threads.block_on(in_time(self.stream.flush()))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_wait_for_an_acknowledgement_has_a_deadline() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), b"rows").unwrap();
+
+        // A frozen node keeps its connection open, and its kernel accepts the bytes.
+        let (stream, _frozen) = tokio::io::duplex(64);
+        let sent = send_on(stream, file.path(), Duration::from_millis(10));
+        let error = tokio::time::timeout(SPREAD_MAX, sent).await.unwrap().unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+
+        let (stream, mut peer) = tokio::io::duplex(64);
+        let store = async {
+            let mut bytes = [0; 4];
+            peer.read_exact(&mut bytes).await.unwrap();
+            peer.write_u8(KEPT).await.unwrap();
+            bytes
+        };
+        let (sent, stored) = tokio::join!(send_on(stream, file.path(), SPREAD_MAX), store);
+        sent.unwrap();
+        assert_eq!(&stored, b"rows");
     }
 }
