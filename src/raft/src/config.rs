@@ -44,6 +44,8 @@ pub struct RaftConfig {
     pub outcome_ticks: usize,
     /// How many ticks a follower has to receive a snapshot before the leader sends it again.
     pub snapshot_ticks: usize,
+    /// How long a checkpoint may run before the requests that wait for it fail with 58030. The checkpoint itself continues.
+    pub checkpoint_timeout: Duration,
     /// A group is checkpointed automatically after it has applied this many bytes. If the log files of all groups together exceed
     /// this size, the groups whose old entries prevent the removal of files are checkpointed as well.
     pub log_bytes_max: u64,
@@ -85,6 +87,7 @@ impl RaftConfig {
             enqueue_timeout: Duration::from_secs(5),
             outcome_ticks: 40,
             snapshot_ticks: 100,
+            checkpoint_timeout: Duration::from_mins(10),
             log_bytes_max: 128 << 20,
             keep_bytes: 64 << 20,
             max_inflight_bytes: 64 << 20,

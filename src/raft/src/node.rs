@@ -357,7 +357,7 @@ impl RaftNode {
     }
 
     /// Stores a checkpoint of the group's current or a later state, and truncates the log before it. Fails with 55000 if the
-    /// replica is waiting for its first snapshot.
+    /// replica is waiting for its first snapshot, and with 58030 if a checkpoint exceeds [`RaftConfig::checkpoint_timeout`].
     pub async fn checkpoint(&self, group: GroupId) -> Result<LogIndex> {
         self.ask(|done| Command::Checkpoint(group, done)).await
     }

@@ -1,6 +1,7 @@
 //! Decides when a group is checkpointed. After a checkpoint, it truncates the log and offers the snapshot to waiting followers.
 
 use std::mem;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quiver_base::{Error, GroupId, LogIndex, Result, SqlState};
@@ -43,6 +44,8 @@ pub(super) struct Checkpointing {
     pub(super) applied_bytes: u64,
     /// The applied bytes that the running checkpoint covers. They are added back to `applied_bytes` if it fails.
     running: Option<u64>,
+    /// For how long that checkpoint has been running, counted in ticks.
+    running_for: Duration,
     waiting_for_running: Vec<Done>,
     waiting_for_next: Vec<Done>,
     /// A follower needs the snapshot.
@@ -62,6 +65,7 @@ impl Checkpointing {
             last,
             applied_bytes: 0,
             running: None,
+            running_for: Duration::ZERO,
             waiting_for_running: Vec::new(),
             waiting_for_next: Vec::new(),
             wanted: false,
@@ -70,10 +74,6 @@ impl Checkpointing {
             retry_ticks: 0,
             compact_to: None,
         }
-    }
-
-    pub(super) fn tick(&mut self) {
-        self.retry_ticks = self.retry_ticks.saturating_sub(1);
     }
 
     pub(super) fn installed(&mut self, index: u64) {
@@ -95,6 +95,21 @@ impl Checkpointing {
 }
 
 impl Group {
+    /// Counts down to the next retry, and fails the requests that wait for an overdue checkpoint.
+    pub(super) fn tick_checkpoints(&mut self) {
+        let (state, timeout) = (&mut self.checkpointing, self.config.checkpoint_timeout);
+        state.retry_ticks = state.retry_ticks.saturating_sub(1);
+        if state.running.is_none() {
+            return;
+        }
+        state.running_for += self.config.tick;
+        if state.running_for > timeout {
+            let (group, seconds) = (self.id, timeout.as_secs());
+            let message = format!("a checkpoint of group {group} has not finished within {seconds} s");
+            state.fail(&Error::new(SqlState::IO_ERROR, message).with_hint("Check this node's disk."));
+        }
+    }
+
     /// Requests a checkpoint of the current or a later state.
     pub(crate) fn want_checkpoint(&mut self, done: Done) {
         self.checkpointing.waiting_for_next.push(done);
@@ -121,6 +136,7 @@ impl Group {
         };
         let state = &mut self.checkpointing;
         state.running = Some(mem::take(&mut state.applied_bytes));
+        state.running_for = Duration::ZERO;
         state.wanted_by_log = false;
         state.waiting_for_running = mem::take(&mut state.waiting_for_next);
         Some(job)

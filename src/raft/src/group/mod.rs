@@ -162,7 +162,7 @@ impl Group {
         self.tick_lease();
         self.tick_followers(wire);
         self.tick_proposals();
-        self.checkpointing.tick();
+        self.tick_checkpoints();
     }
 
     /// Steps a message from another node. Unacceptable messages are simply dropped, because the wire is lossy anyway. For a

@@ -316,14 +316,18 @@ impl CheckpointStore for CountingStore {
     }
 }
 
-/// A checkpoint store that reports a full disk while `full` is set.
-struct FullStore {
+/// A checkpoint store that reports a full disk while `full` is set, and hangs while `stalled` is set.
+struct FailingStore {
     inner: FileCheckpoints,
     full: AtomicBool,
+    stalled: AtomicBool,
 }
 
-impl CheckpointStore for FullStore {
+impl CheckpointStore for FailingStore {
     fn put(&self, group: GroupId, index: LogIndex, bytes: &[u8]) -> Result<()> {
+        while self.stalled.load(Ordering::Relaxed) {
+            std::thread::sleep(Duration::from_millis(5));
+        }
         if self.full.load(Ordering::Relaxed) {
             return Err(Error::new(SqlState::DISK_FULL, "no space"));
         }
@@ -343,7 +347,7 @@ impl CheckpointStore for FullStore {
 async fn a_checkpoint_that_fails_keeps_the_log_and_is_tried_again() {
     let dir = tempfile::tempdir().unwrap();
     let inner = FileCheckpoints::open(dir.path().join("checkpoints"), Arc::new(DiskFs)).unwrap();
-    let store = Arc::new(FullStore { inner, full: AtomicBool::new(false) });
+    let store = Arc::new(FailingStore { inner, full: false.into(), stalled: false.into() });
     let config =
         RaftConfig { log_bytes_max: 4 << 10, ..RaftConfig::for_tests(NodeId(1), dir.path().join("node")) };
     let node = RaftNode::open(config, Arc::new(DiskFs), store.clone(), Arc::new(NoWire)).unwrap();
@@ -360,6 +364,29 @@ async fn a_checkpoint_that_fails_keeps_the_log_and_is_tried_again() {
     assert_eq!((status.checkpoint_index, status.first_index), (LogIndex(1), LogIndex(2)), "{status:?}");
     store.full.store(false, Ordering::Relaxed);
     eventually("it is tried again", || node.status(GROUP).unwrap().checkpoint_index.0 > 15).await;
+}
+
+#[tokio::test]
+async fn the_wait_for_a_checkpoint_has_a_deadline() {
+    let dir = tempfile::tempdir().unwrap();
+    let inner = FileCheckpoints::open(dir.path().join("checkpoints"), Arc::new(DiskFs)).unwrap();
+    let store = Arc::new(FailingStore { inner, full: false.into(), stalled: false.into() });
+    let config = RaftConfig {
+        checkpoint_timeout: Duration::from_millis(50),
+        ..RaftConfig::for_tests(NodeId(1), dir.path().join("node"))
+    };
+    let node = RaftNode::open(config, Arc::new(DiskFs), store.clone(), Arc::new(NoWire)).unwrap();
+    node.create_group(GROUP, &[peer(1)], Box::new(Journal::default())).unwrap();
+    leads(&node).await;
+    let index = node.propose(GROUP, bytes("entry")).await.unwrap().index;
+    store.stalled.store(true, Ordering::Relaxed);
+    let running = tokio::time::timeout(PATIENCE, node.checkpoint(GROUP)).await;
+    let queued = tokio::time::timeout(PATIENCE, node.checkpoint(GROUP)).await;
+    store.stalled.store(false, Ordering::Relaxed);
+    for answer in [running, queued] {
+        assert_eq!(answer.unwrap().unwrap_err().state(), SqlState::IO_ERROR);
+    }
+    eventually("it ends all the same", || node.status(GROUP).unwrap().checkpoint_index >= index).await;
 }
 
 /// A wire that counts the frames it is asked to send.
