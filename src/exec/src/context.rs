@@ -11,6 +11,7 @@ use datafusion::prelude::SessionConfig;
 use quiver_base::{DiskSpace, Error, IndexId, Result, RowStore, SqlState, TemporaryFiles};
 use quiver_catalog::{Catalog, Table};
 use quiver_cluster::{QueryNodes, ReadView, Run, SpreadMode, TaskRows, Usage};
+pub use quiver_storage::off_the_runtime;
 use quiver_storage::{RowFilter, Snapshot, TableLayout};
 use quiver_types::to_datafusion;
 use std::fmt;
@@ -278,14 +279,6 @@ pub(crate) fn statement(config: &SessionConfig) -> Option<Arc<dyn Statement>> {
     match config.get_extension::<QueryContext>() {
         Some(context) => Some(context),
         None => Some(config.get_extension::<TaskStatement>()?),
-    }
-}
-
-/// Runs blocking work without holding up the runtime's other tasks.
-pub fn off_the_runtime<T>(work: impl FnOnce() -> T) -> T {
-    match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
-        Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
     }
 }
 

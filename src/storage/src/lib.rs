@@ -1,6 +1,7 @@
 //! The storage of a shard: recent rows in memory, sealed segments in object storage, and immutable snapshots over both. This
 //! crate builds on Arrow, Parquet and object_store, and does not depend on SQL, Raft or DataFusion.
 
+mod blocking;
 mod caches;
 mod chunk;
 mod columns;
@@ -31,6 +32,7 @@ mod vectors;
 mod version;
 mod visibility;
 
+pub use blocking::off_the_runtime;
 pub use caches::column_cache::values_decoded_without_room;
 pub use columns::take::{take_batch, take_values};
 pub use columns::{batch_of, conform};

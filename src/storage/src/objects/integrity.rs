@@ -4,6 +4,7 @@
 //! fails makes its file *suspect*. The next reader then opens the file again, which checks it and replaces it if necessary.
 
 use super::{ObjectMap, ObjectRef, Objects, Store, check_mapped};
+use crate::off_the_runtime;
 use quiver_base::{Error, Result, SqlState};
 use std::sync::Arc;
 
@@ -24,6 +25,11 @@ impl Objects {
         if !self.is_at_hand(&object.path) {
             return Ok(CopyState::Intact);
         }
+        // This reads the whole file and may download it, whereas the caller may have expected a short read.
+        off_the_runtime(|| self.check_and_replace(object))
+    }
+
+    fn check_and_replace(&self, object: &ObjectRef) -> Result<CopyState> {
         let checked = self
             .map_unchecked(object)
             .and_then(|map| check_mapped(object, &map.mapped()).inspect_err(|_| map.mapped().mark_damaged()));

@@ -284,6 +284,45 @@ fn a_failed_read_of_an_open_file_causes_one_repair() {
     }
 }
 
+/// Another node that answers only after the reader's runtime has run another task.
+#[derive(Debug)]
+struct SlowPeer(Vec<u8>);
+
+impl Copies for SlowPeer {
+    fn spread(&self, _: &ObjectRef, _: &Path) -> Result<()> {
+        Ok(())
+    }
+
+    fn lacking(&self, _: &[ObjectRef]) -> Vec<ObjectRef> {
+        Vec::new()
+    }
+
+    fn fetch(&self, _: &ObjectRef, into: &mut (dyn Write + Send)) -> Result<()> {
+        let (ran, has_run) = std::sync::mpsc::channel();
+        tokio::spawn(async move { ran.send(()).unwrap() });
+        has_run.recv_timeout(std::time::Duration::from_secs(30)).expect("the repair blocks the runtime");
+        into.write_all(&self.0).unwrap();
+        Ok(())
+    }
+}
+
+#[test]
+fn a_repair_does_not_hold_up_the_other_tasks_of_its_thread() {
+    let fixture = fixture();
+    let (layout, meta) = full_segment(&fixture);
+    let file = fixture.dir.path().join(&meta.data.path);
+    let good = std::fs::read(&file).unwrap();
+    flip_byte(&file, good.len() - 1);
+    let env = restarted(&fixture);
+    env.objects.set_copies(Arc::new(SlowPeer(good.clone())));
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+    let read = runtime.spawn(async move {
+        read_all(&open(&env, &meta), &layout).unwrap();
+    });
+    runtime.block_on(read).unwrap();
+    assert!(std::fs::read(&file).unwrap() == good);
+}
+
 /// A process compares a file with the manifest's checksum only once, even if it closes the file and opens it again.
 #[test]
 fn a_file_that_is_damaged_after_its_verification_is_repaired_when_it_cannot_be_decoded() {

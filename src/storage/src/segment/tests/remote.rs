@@ -1,4 +1,4 @@
-//! Tests segments in a remote store with network failures, using a cache that is too small for one segment.
+//! Tests segments in a remote store: network failures with a cache that is too small for one segment, and damage in the cache.
 
 use super::*;
 use crate::objects::ObjectsOptions;
@@ -6,6 +6,7 @@ use crate::objects::testing::{Fault, FaultyStore};
 use arrow::array::{FixedSizeListArray, Int32Array};
 use arrow::datatypes::Float32Type;
 use quiver_base::SqlState;
+use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 #[test]
@@ -55,4 +56,28 @@ fn a_failing_network_costs_time_only() {
     assert!(error.message().contains(&meta.vectors[0].1.path), "{error}");
     store.clear();
     assert!(segment.vectors(ColumnId(2)).unwrap().is_some(), "a failure is not kept");
+}
+
+#[test]
+fn a_cached_file_that_is_damaged_while_it_is_open_comes_back_from_the_bucket() {
+    let (store, dir) = (Arc::<FaultyStore>::default(), tempfile::tempdir().unwrap());
+    let objects = Objects::remote(store, "prefix", ObjectsOptions::new(dir.path())).unwrap();
+    let options = StorageOptions { row_group_rows: 100, ..StorageOptions::default() };
+    let env = StorageEnv::new(objects, MemoryBudget::unlimited(), options);
+    let layout = layout(vec![column(1, "a", &SqlType::Int4)]);
+    let batch = batch(&layout, vec![Arc::new(Int32Array::from_iter_values(0..1000))]);
+    let meta = write(&env, &layout, &batch, 1000);
+    env.objects.map(&meta.data).unwrap();
+    let segment = open(&env, &meta);
+    segment.row_groups().unwrap();
+
+    // The file is changed in place, so that its mapping sees the damage. It has been verified, so only a decoder can notice.
+    let file = dir.path().join(&meta.data.path);
+    let good = std::fs::read(&file).unwrap();
+    let opened = std::fs::File::options().write(true).open(&file).unwrap();
+    opened.write_all_at(&vec![0; good.len() / 2], 0).unwrap();
+    let read = || segment.read(&layout, &[ColumnId(1)], 0..1000);
+    assert_eq!(read().unwrap_err().state(), SqlState::DATA_CORRUPTED);
+    assert_eq!(read().unwrap(), batch);
+    assert!(std::fs::read(&file).unwrap() == good);
 }
