@@ -4,7 +4,7 @@
 use super::calls::Call;
 use super::declared_domains::address;
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::{boxed, untyped};
+use crate::bind::build::{boxed, is_written_alike, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::functions::resolve::{no_function, undefined_function};
 use crate::bind::functions::{aggregates, overloads};
@@ -17,7 +17,7 @@ use datafusion::logical_expr::expr::{AggregateFunctionParams, Sort};
 use datafusion::logical_expr::{AggregateUDF, Expr, WindowFunctionDefinition, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr, OrderByExpr};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::array_agg;
+use quiver_functions::{array_agg, row_values};
 use quiver_parser::idents;
 use quiver_types::is_number;
 use std::sync::Arc;
@@ -118,6 +118,14 @@ impl Analyzer<'_> {
             (name, args) => self.arguments(name, args)?,
         };
         let mut order_by = self.sort_keys(call.order_by)?;
+        // A key that repeats an argument is that argument, so its volatile subqueries do not run again.
+        let given = call.given.as_ref().and_then(|(row, _)| row_values(row));
+        let written = given.map_or(args.as_slice(), |(_, values)| values);
+        for key in &mut order_by {
+            if let Some(arg) = written.iter().find(|arg| is_written_alike(arg, without_key(&key.expr))) {
+                key.expr = keyed_like(&key.expr, arg.clone());
+            }
+        }
         order_by.extend(call.given.iter().flat_map(|(_, keys)| keys.clone()));
         for key in &call.node.within_group {
             let (key, collation) = self.sort_key(key)?;

@@ -116,7 +116,8 @@ impl Analyzer<'_> {
         // In a search, so does any other value, because a cast or a model may turn it into the query vector.
         let is_vector = SqlType::of_field(plan.schema().field(0)).is_some_and(|ty| is_vector_like(ty.leaf()));
         let has_call = self.binder.reads.calls.lock().len() > calls;
-        if has_call && self.scope.clause == Clause::Where && (is_vector || self.may_search()) {
+        let may_shape_search = matches!(self.scope.clause, Clause::Where | Clause::Join | Clause::OrderBy);
+        if has_call && may_shape_search && (is_vector || self.may_search()) {
             return Ok(subquery_forms::value(plan));
         }
         self.distinct_subquery(plan)
@@ -125,11 +126,9 @@ impl Analyzer<'_> {
     /// A scalar subquery. Equal ones run only once, so a volatile one that is repeated gets a name that no other has. The keys
     /// of groups and sorts are matched without these names.
     fn distinct_subquery(&mut self, plan: LogicalPlan) -> Result<Expr> {
-        let may_differ = matches!(
-            self.scope.clause,
-            Clause::Select | Clause::Update | Clause::Values | Clause::Where | Clause::Having
-        );
-        if !may_differ || quiver_exec::is_repeatable(&plan) || !plan.all_out_ref_exprs().is_empty() {
+        // A window is analysed again for each call over it, and all of them must see the same keys.
+        let is_in_window = self.scope.clause == Clause::Window;
+        if is_in_window || quiver_exec::is_repeatable(&plan) || !plan.all_out_ref_exprs().is_empty() {
             return Ok(subquery_forms::value(plan));
         }
         if self.scope.volatile_subqueries.contains(&plan) {

@@ -150,9 +150,13 @@ impl Analyzer<'_> {
             set.retain(|key| seen.insert(*key));
         }
         // A part that reads columns is grouped if it repeats a key, although their volatile subqueries have different names.
+        // The arguments of an aggregate are computed apart from the keys.
         if !self.scope.volatile_subqueries.is_empty() {
             for expr in targets.iter_mut().chain(&mut having) {
                 replace(expr, |part| {
+                    if is_aggregate(part) {
+                        return Some(part.clone());
+                    }
                     let equal = keys.iter().find(|key| *key == part);
                     let is_repeated = |key: &&Expr| key.any_column_refs() && is_written_alike(key, part);
                     equal.or_else(|| keys.iter().find(is_repeated)).cloned()
@@ -331,7 +335,8 @@ impl Analyzer<'_> {
                 continue;
             }
             for arg in &mut function.params.args {
-                let at = keys.iter().position(|key| *key == without_text_label(arg.clone())).ok_or_else(|| {
+                let written = without_text_label(arg.clone());
+                let at = keys.iter().position(|key| is_written_alike(key, &written)).ok_or_else(|| {
                     let message =
                         "arguments to GROUPING must be grouping expressions of the associated query level";
                     Error::new(SqlState::GROUPING_ERROR, message)
