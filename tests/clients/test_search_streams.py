@@ -325,7 +325,7 @@ def test_a_volatile_filter_pulls_rows_from_a_text_search(db):
 
 @pytest.mark.parametrize(
     ("extra", "condition", "carries"),
-    [("name", "true", True), ("vector_dims(v)", "true", False), ("name", "vector_norm(v) > d.id - 9999", False)],
+    [("name", "true", True), ("vector_norm(v)", "true", False), ("name", "vector_norm(v) > d.id - 9999", False)],
 )
 def test_a_join_carries_the_distance_unless_it_needs_the_vector(db, extra, condition, carries):
     sql = f"SELECT c.id, {near(1)}, {extra} FROM docs d JOIN chunks c ON d.id = doc AND {condition} ORDER BY 2 LIMIT 8"

@@ -10,12 +10,13 @@
 
 use super::passed_columns::{among_inputs, columns, named, over, source, with_columns_of};
 use crate::correlated::{Gives, applied};
+use crate::expressions::presence::is_vector;
 use crate::short_circuit::{Failure, failure, is_barrier};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, JoinType};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection};
 use quiver_functions::LABEL;
 use std::sync::Arc;
 
@@ -66,6 +67,10 @@ fn expands(node: &LogicalPlan) -> bool {
 
 /// The column of which an expression takes a part, if it reads no other and cannot fail.
 fn accessed_column(expr: &Expr, schema: &DFSchema) -> Option<Column> {
+    // The simplifier turns `vector_dims` into this test if the type declares the dimensions.
+    if let Expr::IsNotNull(value) = expr {
+        return value.try_as_col().filter(|_| value.get_type(schema).is_ok_and(|ty| is_vector(&ty))).cloned();
+    }
     let is_accessor =
         |part: &Expr| matches!(part, Expr::ScalarFunction(call) if ACCESSORS.contains(&call.func.name()));
     let is_other = |part: &Expr| {

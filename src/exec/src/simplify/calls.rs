@@ -4,9 +4,11 @@
 use super::Simplifier;
 use crate::expressions::lists::OneOf;
 use crate::expressions::subqueries::has_subquery;
+use arrow::datatypes::DataType;
 use datafusion::error::Result;
+use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::simplify::ExprSimplifyResult;
-use datafusion::logical_expr::{Expr, ExprSchemable};
+use datafusion::logical_expr::{Expr, ExprSchemable, lit};
 use quiver_base::SqlType;
 use quiver_functions::chosen_value;
 use quiver_functions::pgvector::Distance;
@@ -54,6 +56,20 @@ pub(super) fn field_of_new_row(expr: &mut Expr, simplifier: &Simplifier) -> Resu
         Some((field.data_type().clone(), SqlType::of_field(&field)))
     };
     Ok((type_of(value).is_some() && type_of(value) == type_of(expr)).then(|| value.clone()))
+}
+
+/// `vector_dims(v)` of a `vector(3)` column becomes `CASE WHEN v IS NOT NULL THEN 3 END`, for which a scan reads no vectors.
+pub(super) fn declared_dimensions(expr: &mut Expr, simplifier: &Simplifier) -> Result<Option<Expr>> {
+    let Expr::ScalarFunction(call) = expr else { return Ok(None) };
+    let ("vector_dims", [column @ Expr::Column(_)]) = (call.func.name(), call.args.as_slice()) else {
+        return Ok(None);
+    };
+    let Ok(DataType::FixedSizeList(_, dimensions)) = column.get_type(simplifier.context.schema().as_ref())
+    else {
+        return Ok(None);
+    };
+    let branch = (Box::new(column.clone().is_not_null()), Box::new(lit(dimensions)));
+    Ok(Some(Expr::Case(Case::new(None, vec![branch], None))))
 }
 
 /// `first_value(x ORDER BY a, a)`, which DISTINCT ON can produce, sorts by `a` once. DataFusion's aggregates fail on a repeated key.

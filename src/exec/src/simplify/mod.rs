@@ -32,7 +32,7 @@ use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
 type Rewrite = fn(&mut Expr, &Simplifier) -> Result<Option<Expr>>;
 
 /// The rewrites in the order in which they are tried, each with the smallest rule set that has it.
-const REWRITES: [(Rewrite, RuleSet); 19] = [
+const REWRITES: [(Rewrite, RuleSet); 20] = [
     (calls::expand_placeholder_function, RuleSet::Basic),
     (calls::simplify_own_function, RuleSet::Basic),
     (calls::remove_repeated_sort_keys, RuleSet::Basic),
@@ -42,6 +42,7 @@ const REWRITES: [(Rewrite, RuleSet); 19] = [
     (comparisons::expand_between, RuleSet::Basic),
     (conditions::case_with_constant_operand, RuleSet::All),
     (calls::field_of_new_row, RuleSet::All),
+    (calls::declared_dimensions, RuleSet::All),
     (comparisons::constant_to_the_right, RuleSet::All),
     (comparisons::null_operand, RuleSet::All),
     (comparisons::boolean_constant, RuleSet::All),

@@ -117,3 +117,20 @@ fn conditions_take_the_forms_that_indexes_understand() {
     let key = || col("a").eq(col("b"));
     assert_eq!(shown(key().and(col("t")).or(key().and(col("a").is_null()))), "a = b AND (t OR a IS NULL)");
 }
+
+#[test]
+fn declared_dimensions_need_only_a_test_for_null() {
+    let fields = [("sized", Some(3)), ("unsized", None)]
+        .map(|(name, dimensions)| quiver_base::SqlType::Vector(dimensions).field(name, true));
+    let schema = DFSchema::try_from(arrow::datatypes::Schema::new(fields.to_vec())).unwrap();
+    let context = SimplifyContext::builder().with_schema(Arc::new(schema)).build();
+    let simplifier = Simplifier::new(context, RuleSet::All);
+    let call =
+        |name: &str| quiver_functions::extension_function("vector_dims").unwrap().call(vec![col(name)]);
+    let branch = (Box::new(col("sized").is_not_null()), Box::new(lit(3)));
+    assert_eq!(
+        simplifier.simplify(call("sized")).unwrap().data,
+        Expr::Case(Case::new(None, vec![branch], None))
+    );
+    assert_eq!(simplifier.simplify(call("unsized")).unwrap().data, call("unsized"));
+}
