@@ -16,7 +16,9 @@ BODIES = {id: hashlib.md5(str(id).encode()).hexdigest() for id in range(1, ROWS 
 def limited():
     if "QUIVER_BIN" not in os.environ:
         pytest.skip("it needs a server of its own")
-    with servers.quiver(os.environ["QUIVER_BIN"], options=["--memory-limit", "64MB"]) as server:
+    with servers.quiver(
+        os.environ["QUIVER_BIN"], options=["--memory-limit", "64MB"]
+    ) as server:
         yield server
 
 
@@ -38,13 +40,22 @@ def peak_megabytes(server):
 @pytest.mark.parametrize(
     ("query", "answer"),
     [
-        ("SELECT sum(octet_length(repeat(body, n) || '.')) FROM t", ROWS * (32 * COPIES + 1)),
+        (
+            "SELECT sum(octet_length(repeat(body, n) || '.')) FROM t",
+            ROWS * (32 * COPIES + 1),
+        ),
         (
             "SELECT count(*) FROM t WHERE id > 0 AND repeat(body, n) LIKE 'a%'",
             sum(it[0] == "a" for it in BODIES.values()),
         ),
-        (f"SELECT id FROM t ORDER BY right(repeat(body, {COPIES}), 32) LIMIT 1", min(BODIES, key=BODIES.get)),
-        ("SELECT count(DISTINCT octet_length(repeat(body, 100 * n))) FROM t WHERE id <= 100", 1),
+        (
+            f"SELECT id FROM t ORDER BY right(repeat(body, {COPIES}), 32) LIMIT 1",
+            min(BODIES, key=BODIES.get),
+        ),
+        (
+            "SELECT count(DISTINCT octet_length(repeat(body, 100 * n))) FROM t WHERE id <= 100",
+            1,
+        ),
     ],
 )
 def test_long_values_are_computed_for_a_few_rows_at_a_time(db, query, answer):
@@ -94,12 +105,18 @@ COPIED = ROWS * 320_000
 @pytest.mark.parametrize(
     ("query", "answer"),
     [
-        (f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part = id % 3", COPIED),
+        (
+            f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part = id % 3",
+            COPIED,
+        ),
         (
             f"SELECT sum(octet_length(text)) FROM t LEFT JOIN {GROUPS} ON part = id % 3 WHERE coalesce(part, 0) < id + 2",
             COPIED,
         ),
-        (f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part < id % 3", COPIED),
+        (
+            f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part < id % 3",
+            COPIED,
+        ),
         (
             """SELECT sum(octet_length((SELECT string_agg(repeat(body, 1000), '') FROM t s WHERE s.id < 11 AND s.n = t.n)))
             FROM t""",
@@ -128,7 +145,10 @@ COPIED = ROWS * 320_000
             SELECT id, string_agg(repeat(body, 10), '') OVER (PARTITION BY id % 3) AS text FROM t) s WHERE id > 3""",
             COPIED - 3 * 320_000,
         ),
-        ("SELECT sum(cardinality(array_fill(0::bigint, ARRAY[40 * n]))) FROM t", ROWS * 40_000),
+        (
+            "SELECT sum(cardinality(array_fill(0::bigint, ARRAY[40 * n]))) FROM t",
+            ROWS * 40_000,
+        ),
         (
             """SELECT sum(octet_length(text)) FROM (SELECT first_value(long) OVER (ORDER BY id) AS text
             FROM (SELECT id, CASE WHEN id = 1 THEN repeat('a', 320000) END AS long FROM t) l) s""",
@@ -180,3 +200,55 @@ def test_a_window_over_wide_frames_ends_at_its_timeout(db, frame):
     with pytest.raises(psycopg.errors.QueryCanceled), db.transaction():
         db.execute("SET LOCAL statement_timeout = 300")
         db.execute(f"SELECT sum(cardinality(items)) FROM ({frames}) s")
+
+
+LONG = 100_000
+NUMBERS = f"generate_series(1, {ROWS}) id"
+DIGITS = sum(len(str(id)) for id in BODIES)
+
+
+@pytest.mark.parametrize(
+    ("query", "answer"),
+    [
+        (
+            f"SELECT count(*) FROM {NUMBERS} WHERE octet_length(%s || id) > {LONG + 3}",
+            ROWS - 999,
+        ),
+        (
+            f"SELECT count(*) FROM t WHERE octet_length(%s || id) > {LONG + 3}",
+            ROWS - 999,
+        ),
+        (f"SELECT sum(octet_length(%s || id)) FROM {NUMBERS}", ROWS * LONG + DIGITS),
+        (f"SELECT octet_length(%s || id) FROM {NUMBERS}", LONG + 1),
+        (
+            "SELECT sum(octet_length((SELECT %s || n FROM t WHERE id = 1) || id)) FROM t",
+            ROWS * (LONG + 4) + DIGITS,
+        ),
+        (
+            "SELECT (SELECT sum(octet_length(text || x)) FROM unnest(items) x) "
+            "FROM (SELECT %s || min(n) AS text, array_agg(id) AS items FROM t) s",
+            ROWS * (LONG + 4) + DIGITS,
+        ),
+    ],
+)
+def test_a_long_constant_is_copied_for_a_few_rows_at_a_time(limited, db, query, answer):
+    before = peak_megabytes(limited)
+    for _ in range(2):
+        assert db.execute(query, ["x" * LONG], prepare=True).fetchone() == (answer,)
+    assert peak_megabytes(limited) - before < 200
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT count(*) FROM generate_series(1, 100000) g WHERE md5(repeat('x', 600000) || g) > ''",
+        "SELECT (SELECT count(*) FROM unnest(a) x WHERE md5(a::text || x) > '') FROM big",
+    ],
+)
+def test_copies_of_a_long_constant_end_at_the_timeout(db, query):
+    with pytest.raises(psycopg.errors.QueryCanceled), db.transaction():
+        db.execute(
+            "CREATE TABLE big AS SELECT array(SELECT generate_series(1, 100000)) a"
+        )
+        db.execute("SET LOCAL statement_timeout = 300")
+        db.execute(query)

@@ -80,6 +80,11 @@ impl Param {
         })
     }
 
+    /// Measures the parameter's value without copying it. Returns `None` if the plan is not running.
+    pub(crate) fn measured(&self, measure: fn(&ScalarValue) -> usize) -> Option<usize> {
+        self.slots.0.read().get(self.place)?.as_ref().map(measure)
+    }
+
     /// The parameter that a call in a logical plan reads.
     pub(crate) fn of_call(expr: &Expr) -> Option<&Param> {
         match expr {

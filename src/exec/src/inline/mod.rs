@@ -21,6 +21,7 @@ use crate::scalar::one_row::projected;
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
 use crate::search::SearchExec;
+use crate::spill::copied_constants::copies_too_much;
 use crate::spill::long_lists::unnested_bytes;
 use crate::system::SystemScanExec;
 use crate::windows::{KeyChanges, Window, calls_of};
@@ -87,6 +88,9 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
         Role::Filters if let Some(filter) = plan.downcast_ref() => filtered(filter, run),
         Role::Projects if let Some(projection) = plan.downcast_ref::<ProjectionExec>() => {
             let Some(found) = rows(projection.input(), run)? else { return Ok(None) };
+            if copies_too_much(projection, found.iter().map(RecordBatch::num_rows).sum()) {
+                return Ok(None);
+            }
             let found = found.into_iter().filter(|batch| batch.num_rows() > 0);
             found.map(|batch| projected(projection, &batch)).collect::<Result<_>>().map(Some)
         }
@@ -264,6 +268,9 @@ fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<Rec
         return Ok(None);
     }
     let Some(found) = rows(first.input(), run)? else { return Ok(None) };
+    if copies_too_much(first, found.iter().map(RecordBatch::num_rows).sum()) {
+        return Ok(None);
+    }
     if !is_plain {
         let whole = AggregateExec::try_new(
             AggregateMode::Single,

@@ -22,7 +22,7 @@ use reusable::ReusablePlan;
 pub use slots::Slot;
 use values::has_volatile_values;
 
-use crate::context::Statement;
+use crate::context::{BATCH_ROWS, Statement};
 use crate::effects::shared_query::may_outlive_its_plan;
 use crate::effects::waiting::{in_task_of_its_own, may_wait};
 use crate::expressions::lists::OneOf;
@@ -39,6 +39,7 @@ use crate::scan::key_lookup::KeyLookup;
 use crate::scan::partitions::rough_rows;
 use crate::search::{SearchExec, sorts_looked_up_rows};
 use crate::simplify::has_count;
+use crate::spill::copied_constants::copies_too_much;
 use crate::spill::widths::{computed_bytes, wide_projections};
 use crate::{Engine, QueryContext};
 use datafusion::common::ScalarValue;
@@ -167,17 +168,20 @@ impl Engine {
             task: &|| Arc::new(self.task(context.clone())),
         };
         let row_bytes: usize = generic.wide.iter().map(computed_bytes).sum();
+        let is_too_wide =
+            |rows: usize| generic.projection.as_deref().is_some_and(|it| copies_too_much(it, rows));
         if generic.execution == Execution::InlineFirst
             && row_bytes * inline::SOURCE_ROWS_MAX <= self.memory().limit_bytes() / INLINE_SHARE
             && let Some(rows) =
                 inline::rows(&paged(&generic.reusable.plan)?, &run).map_err(from_datafusion)?
+            && !is_too_wide(rows.iter().map(|batch| batch.num_rows()).sum())
         {
             return generic.project(rows);
         }
         let mut plan = paged(&generic.reusable.restarted().map_err(from_datafusion)?)?;
         // The batches have to suit a projection of long values, so it becomes a part of the plan again.
         let mut projection = generic.projection.clone();
-        if let Some(wide) = projection.take_if(|_| row_bytes > 0) {
+        if let Some(wide) = projection.take_if(|_| row_bytes > 0 || is_too_wide(BATCH_ROWS)) {
             plan = replace_children_if_necessary(wide, vec![plan]).map_err(from_datafusion)?;
         }
         let plan = self.fitted(plan, &context).map_err(from_datafusion)?;

@@ -6,6 +6,7 @@
 //! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
 //! | `collected_values.rs` | finds the joins that copy the results of collecting aggregates |
 //! | `computed_keys.rs` | computes the keys of a sort with a limit only once |
+//! | `copied_constants.rs` | keeps the batches of expressions that copy a long constant small |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `first_match.rs` | ends the nested loop of EXISTS at the first match of each row |
 //! | `first_partner.rs` | does the same for a hash join with a further condition |
@@ -17,7 +18,7 @@
 //! | `parts.rs` | divides rows into files by their keys |
 //! | `row_counts.rs` | estimates how many rows a plan reads |
 //! | `row_in.rs` | finds the equal rows of IN and NOT IN over several columns by a hash join |
-//! | `small_batches.rs` | cuts the input of a projection that makes long values |
+//! | `small_batches.rs` | cuts the input of an operator that makes long values |
 //! | `stand_in.rs` | is the operator that replaces an aggregate or a window |
 //! | `widths.rs` | estimates the size of an operator's rows |
 //! | `window.rs` | holds the rows that wait for the results of window functions |
@@ -25,6 +26,7 @@
 mod aggregate;
 pub(crate) mod collected_values;
 mod computed_keys;
+pub(crate) mod copied_constants;
 pub(crate) mod files;
 mod first_match;
 pub(crate) mod first_partner;
@@ -64,7 +66,7 @@ use row_counts::{expected_rows, rows_read, rows_sorted};
 use row_in::RowIn;
 use stand_in::StandInExec;
 use std::sync::Arc;
-use widths::{computed_bytes, copied_subqueries, output_bytes};
+use widths::{computed_bytes, copied_subqueries, output_bytes, subquery_bytes};
 
 /// The batches of all tasks take this share of the limit. A merge of sorted files holds four batches of each file.
 const BATCH_SHARE: usize = 256;
@@ -89,7 +91,8 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         true => within_memory(input, limit_bytes),
         false => Ok(Transformed::no(input)),
     });
-    fitted?.transform_data(|plan| {
+    let fitted = fitted?.transform_data(copied_constants::with_small_inputs)?;
+    fitted.transform_data(|plan| {
         let bytes = |rows: usize, of: &Plan| rows.saturating_mul(output_bytes(of));
         let input_bytes = |of: &Plan| bytes(rows_read(of.children()[0]), of.children()[0]);
         let may_not_fit = |of: &Plan| input_bytes(of) > build_bytes_max(limit_bytes) / HASH_TABLE_MARGIN;
@@ -160,8 +163,9 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         }
         if !copied_subqueries(&plan).is_empty() && rows_read(&plan) > BATCH_ROWS_MIN {
             let (projection, bytes_max) = (plan.clone(), limit_bytes / BATCH_SHARE * STREAMED_FACTOR);
-            let cut = |input| small_batches::for_subquery_values(input, projection.clone(), bytes_max);
-            return plan.map_children(|input| Ok(Transformed::yes(cut(input))));
+            let rows = move || bytes_max / subquery_bytes(&projection).max(1);
+            return plan
+                .map_children(|input| Ok(Transformed::yes(small_batches::of_at_most(input, rows.clone()))));
         }
         if computed_bytes(&plan) * BATCH_ROWS > limit_bytes / BATCH_SHARE * STREAMED_FACTOR {
             return plan.map_children(|input| Ok(Transformed::yes(small_batches::of(input))));
@@ -238,5 +242,7 @@ fn widest_held_row(plan: &Plan) -> usize {
     };
     let streamed = || output_bytes(plan) / STREAMED_FACTOR;
     let below = plan.children().into_iter().map(of_input).max().unwrap_or_else(streamed);
-    below.max(computed_bytes(plan) / STREAMED_FACTOR)
+    // A join tests its condition on a batch of pairs, however small the batches of its inputs are.
+    let copied = if role(plan) == Role::Joins { copied_constants::copied_bytes(plan.as_ref()) } else { 0 };
+    below.max(copied).max(computed_bytes(plan) / STREAMED_FACTOR)
 }

@@ -1,5 +1,6 @@
 //! Estimates the size of the rows that an operator returns, and of those in a batch.
 
+use super::copied_constants::Copies;
 use crate::expressions::params::Param;
 use crate::operators::fetch_columns::FetchColumnsExec;
 use crate::operators::work_table::WorkTableExec;
@@ -68,7 +69,7 @@ pub(crate) fn long_value_bytes(plan: &Plan) -> usize {
         + plan.downcast_ref().map_or(0, FetchColumnsExec::long_value_bytes)
         + computed_values(
             plan,
-            |ty, value| if fixed_width(ty).is_none() { generated_bytes(value) } else { 0 },
+            |ty, value| if fixed_width(ty).is_none() { varying_bytes(ty, value) } else { 0 },
         )
 }
 
@@ -85,7 +86,7 @@ fn viewed_bytes(plan: &Plan) -> usize {
 
 /// The bytes of the long values that a projection computes for each row. Any other operator has none.
 pub(crate) fn computed_bytes(plan: &Plan) -> usize {
-    computed_values(plan, |ty, value| fixed_width(ty).unwrap_or_else(|| generated_bytes(value)))
+    computed_values(plan, |ty, value| fixed_width(ty).unwrap_or_else(|| varying_bytes(ty, value)))
 }
 
 fn computed_values(plan: &Plan, bytes: impl Fn(&DataType, &Expression) -> usize) -> usize {
@@ -120,8 +121,15 @@ pub(super) fn subquery_bytes(projection: &Plan) -> usize {
     copied_subqueries(projection).into_iter().filter_map(value).map(|value| array_bytes(&value)).sum()
 }
 
+/// The bytes to allow for a computed value of varying length.
+fn varying_bytes(ty: &DataType, value: &Expression) -> usize {
+    let copies = Copies::of(value, 0);
+    // A constant list is usually unnested next, so its length says nothing about the rows above.
+    generated_bytes(value).max(if ty.is_nested() { copies.while_computed() } else { copies.as_column() })
+}
+
 /// The length that a value gets from the constants in its expression, as opposed to the columns.
-fn generated_bytes(value: &Expression) -> usize {
+pub(super) fn generated_bytes(value: &Expression) -> usize {
     if let Some(constant) = value.downcast_ref::<Literal>().map(Literal::value) {
         return constant.try_as_str().flatten().map_or(0, str::len);
     }
@@ -138,7 +146,7 @@ fn generated_bytes(value: &Expression) -> usize {
 }
 
 /// For a call that makes a value of a requested length, the assumed bytes of an item and the number of items.
-fn generator(value: &Expression) -> Option<(usize, &Expression)> {
+pub(super) fn generator(value: &Expression) -> Option<(usize, &Expression)> {
     let call = value.downcast_ref::<ScalarFunctionExpr>()?;
     let item_bytes = match call.name() {
         "repeat" => REPEATED_BYTES,

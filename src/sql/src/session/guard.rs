@@ -104,6 +104,11 @@ async fn sleep_until(deadline: Option<Instant>) {
 fn panicked(panic: &(dyn Any + Send)) -> Error {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
+    // Many of Arrow's kernels panic if the values of an array outgrow its 32-bit offsets.
+    if text.contains("offset overflow") {
+        return Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "values are too long to be processed together")
+            .with_detail("The values of a column or an expression exceed 2 GB in one batch of rows.");
+    }
     tracing::error!(
         panic = text,
         "query execution: a statement panicked and was aborted; this is a bug, please report it with the log"
@@ -118,4 +123,15 @@ pub(super) fn ends_session(error: &Error) -> bool {
         error.state(),
         SqlState::CONNECTION_FAILURE | SqlState::ADMIN_SHUTDOWN | SqlState::TRANSACTION_TIMEOUT
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overflow_of_offsets_is_a_limit_and_no_bug() {
+        assert_eq!(panicked(&"byte array offset overflow").state(), SqlState::PROGRAM_LIMIT_EXCEEDED);
+        assert_ne!(panicked(&"index out of bounds").state(), SqlState::PROGRAM_LIMIT_EXCEEDED);
+    }
 }

@@ -19,6 +19,7 @@ use crate::scalar::one_row::compared;
 use crate::scan::index_conditions::{self, Constraints};
 use crate::scan::stored_form::in_stored_form;
 use crate::short_circuit::has_fence;
+use crate::spill::copied_constants::rows_at_once;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::filter_record_batch;
@@ -36,7 +37,7 @@ use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
 pub(crate) use gin::gin_index;
 use indexed_values::IndexedValues;
-use quiver_base::{ColumnId, Result};
+use quiver_base::{ColumnId, Result, check_interrupts};
 use quiver_catalog::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
@@ -427,6 +428,15 @@ pub(crate) fn passes(predicate: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> 
         return Ok(BooleanArray::new(BooleanBuffer::collect_bool(1, |_| passes), None));
     }
     let rows = batch.num_rows();
+    let at_once = rows_at_once(predicate, rows);
+    if at_once < rows {
+        let mut all = Vec::with_capacity(rows);
+        for start in (0..rows).step_by(at_once) {
+            check_interrupts().map_err(quiver_types::to_datafusion)?;
+            all.extend(passes(predicate, &batch.slice(start, at_once.min(rows - start)))?.iter());
+        }
+        return Ok(BooleanArray::from(all));
+    }
     let evaluated = predicate.evaluate(batch)?.into_array(rows)?;
     match evaluated.as_boolean_opt() {
         Some(passes) => Ok(passes.clone()),
