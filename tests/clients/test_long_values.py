@@ -16,9 +16,7 @@ BODIES = {id: hashlib.md5(str(id).encode()).hexdigest() for id in range(1, ROWS 
 def limited():
     if "QUIVER_BIN" not in os.environ:
         pytest.skip("it needs a server of its own")
-    with servers.quiver(
-        os.environ["QUIVER_BIN"], options=["--memory-limit", "64MB"]
-    ) as server:
+    with servers.quiver(os.environ["QUIVER_BIN"], options=["--memory-limit", "64MB"]) as server:
         yield server
 
 
@@ -40,22 +38,13 @@ def peak_megabytes(server):
 @pytest.mark.parametrize(
     ("query", "answer"),
     [
-        (
-            "SELECT sum(octet_length(repeat(body, n) || '.')) FROM t",
-            ROWS * (32 * COPIES + 1),
-        ),
+        ("SELECT sum(octet_length(repeat(body, n) || '.')) FROM t", ROWS * (32 * COPIES + 1)),
         (
             "SELECT count(*) FROM t WHERE id > 0 AND repeat(body, n) LIKE 'a%'",
             sum(it[0] == "a" for it in BODIES.values()),
         ),
-        (
-            f"SELECT id FROM t ORDER BY right(repeat(body, {COPIES}), 32) LIMIT 1",
-            min(BODIES, key=BODIES.get),
-        ),
-        (
-            "SELECT count(DISTINCT octet_length(repeat(body, 100 * n))) FROM t WHERE id <= 100",
-            1,
-        ),
+        (f"SELECT id FROM t ORDER BY right(repeat(body, {COPIES}), 32) LIMIT 1", min(BODIES, key=BODIES.get)),
+        ("SELECT count(DISTINCT octet_length(repeat(body, 100 * n))) FROM t WHERE id <= 100", 1),
     ],
 )
 def test_long_values_are_computed_for_a_few_rows_at_a_time(db, query, answer):
@@ -105,18 +94,12 @@ COPIED = ROWS * 320_000
 @pytest.mark.parametrize(
     ("query", "answer"),
     [
-        (
-            f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part = id % 3",
-            COPIED,
-        ),
+        (f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part = id % 3", COPIED),
         (
             f"SELECT sum(octet_length(text)) FROM t LEFT JOIN {GROUPS} ON part = id % 3 WHERE coalesce(part, 0) < id + 2",
             COPIED,
         ),
-        (
-            f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part < id % 3",
-            COPIED,
-        ),
+        (f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part < id % 3", COPIED),
         (
             """SELECT sum(octet_length((SELECT string_agg(repeat(body, 1000), '') FROM t s WHERE s.id < 11 AND s.n = t.n)))
             FROM t""",
@@ -145,10 +128,7 @@ COPIED = ROWS * 320_000
             SELECT id, string_agg(repeat(body, 10), '') OVER (PARTITION BY id % 3) AS text FROM t) s WHERE id > 3""",
             COPIED - 3 * 320_000,
         ),
-        (
-            "SELECT sum(cardinality(array_fill(0::bigint, ARRAY[40 * n]))) FROM t",
-            ROWS * 40_000,
-        ),
+        ("SELECT sum(cardinality(array_fill(0::bigint, ARRAY[40 * n]))) FROM t", ROWS * 40_000),
         (
             """SELECT sum(octet_length(text)) FROM (SELECT first_value(long) OVER (ORDER BY id) AS text
             FROM (SELECT id, CASE WHEN id = 1 THEN repeat('a', 320000) END AS long FROM t) l) s""",
@@ -247,8 +227,6 @@ def test_a_long_constant_is_copied_for_a_few_rows_at_a_time(limited, db, query, 
 )
 def test_copies_of_a_long_constant_end_at_the_timeout(db, query):
     with pytest.raises(psycopg.errors.QueryCanceled), db.transaction():
-        db.execute(
-            "CREATE TABLE big AS SELECT array(SELECT generate_series(1, 100000)) a"
-        )
+        db.execute("CREATE TABLE big AS SELECT array(SELECT generate_series(1, 100000)) a")
         db.execute("SET LOCAL statement_timeout = 300")
         db.execute(query)
