@@ -205,8 +205,8 @@ DIGITS = sum(len(str(id)) for id in BODIES)
             ROWS * (LONG + 4) + DIGITS,
         ),
         (
-            "SELECT (SELECT sum(octet_length(text || x)) FROM unnest(items) x) "
-            "FROM (SELECT %s || min(n) AS text, array_agg(id) AS items FROM t) s",
+            """SELECT (SELECT sum(octet_length(text || x)) FROM unnest(items) x)
+            FROM (SELECT %s || min(n) AS text, array_agg(id) AS items FROM t) s""",
             ROWS * (LONG + 4) + DIGITS,
         ),
     ],
