@@ -59,6 +59,7 @@ pub use array::nested_arrays::{array_of_arrays, matching_arrays};
 pub use array::{Quantifier, compare_array};
 pub use cast::{LABEL, PgCast, beyond_timestamps, first_instant, is_time, label};
 pub use datetime::dates::extract;
+pub use datetime::series::Series;
 pub use datetime::zones::interval_math;
 pub use extensions::trigram::unaccent_by_dictionary;
 pub use footprint::Footprint;

@@ -1,6 +1,8 @@
 //! Cuts the input of an unnest, so that the rows that it makes at once are few. DataFusion's operator unnests all items of a row
 //! together, and copies the row's other columns for each item. A row with long lists therefore becomes several rows with slices of them.
 
+pub(crate) mod series;
+
 use super::stand_in::{Batches, Partition, StandInExec};
 use crate::memory::budget_of;
 use crate::plan_nodes::Plan;
@@ -9,7 +11,7 @@ use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::error::Result;
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::execution::TaskContext;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -33,7 +35,8 @@ pub(crate) fn list_columns(unnest: &UnnestExec) -> Option<Vec<usize>> {
 /// The input of an unnest, with its long lists cut. `None` if the operator has lists of another kind.
 pub(super) fn cut_input(unnest: &UnnestExec) -> Option<Plan> {
     let lists: Arc<[usize]> = list_columns(unnest)?.into();
-    let input = Arc::new(CooperativeExec::new(unnest.children()[0].clone()));
+    let input = series::input_in_pieces(unnest).unwrap_or_else(|| unnest.input().clone());
+    let input = Arc::new(CooperativeExec::new(input));
     Some(StandInExec::over(input, move |partition| Ok(rows(partition, lists.clone()))))
 }
 
@@ -44,8 +47,13 @@ pub(crate) fn unnested_bytes(unnest: &UnnestExec, batch: &RecordBatch) -> usize 
     lists.items.saturating_mul(lists.item_bytes())
 }
 
+/// The bytes of the rows that are made at once.
+fn output_bytes_max(task: &TaskContext) -> usize {
+    (budget_of(task.memory_pool()).spill_limit_bytes() / OUTPUT_SHARE).max(OUTPUT_BYTES_MIN)
+}
+
 fn rows(Partition { input, task, .. }: Partition, lists: Arc<[usize]>) -> Batches {
-    let bytes_max = (budget_of(task.memory_pool()).spill_limit_bytes() / OUTPUT_SHARE).max(OUTPUT_BYTES_MIN);
+    let bytes_max = output_bytes_max(&task);
     let rows_max = task.session_config().batch_size();
     let pieces = input.map_ok(move |batch| {
         let lists = Lists::new(batch, lists.clone());

@@ -12,6 +12,7 @@ use datafusion::physical_plan::coop::{CooperativeExec, make_cooperative};
 use datafusion::physical_plan::metrics::{
     BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput, SpillMetrics,
 };
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
@@ -77,7 +78,7 @@ impl ExecutionPlan for StandInExec {
     fn name(&self) -> &str {
         match window_functions(&self.planned) {
             [] if self.planned.is::<CooperativeExec>() => SMALL_BATCHES,
-            [] if self.planned.is::<SortExec>() => self.planned.name(),
+            [] if self.planned.is::<SortExec>() || self.planned.is::<ProjectionExec>() => self.planned.name(),
             [] => SPILLING_AGGREGATE,
             _ => SPILLING_WINDOW,
         }

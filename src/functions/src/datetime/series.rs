@@ -1,11 +1,14 @@
-//! generate_series as a list: of integers, numerics and points in time.
+//! generate_series of integers, numerics and points in time. A plan calls it as a function that returns a list, and the executor takes
+//! the items of that list in pieces.
 
 use super::zones::zone_named;
-use crate::SessionContext;
-use crate::{Args, Function};
+use crate::recipe::Recipe;
+use crate::{Args, Function, SessionContext};
 use arrow::array::*;
-use arrow::datatypes::{Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
-use datafusion::logical_expr::Volatility;
+use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::{ScalarUDF, Volatility};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quiver_base::numeric::{Numeric, NumericBuilder};
 use quiver_base::{Error, InterruptPace, Result, SqlState, SqlType};
 use quiver_types::calendar::Zone;
@@ -13,23 +16,20 @@ use quiver_types::calendar::{
     DAY_US, FIRST_DAY, civil_from_days, days_from_civil, days_in_month, instant_of_local_us, is_instant,
     offset_at_s,
 };
-use quiver_types::{CastContext, CastStyle, cast_array};
+use quiver_types::{CastContext, CastStyle, cast_array, to_datafusion};
 use std::sync::Arc;
 
-/// The maximum number of 8-byte items that one call generates for all its rows. In FROM, integer series are streamed instead.
-const LIMIT: usize = 50_000_000;
+const NAME: &str = "generate_series_list";
+/// The most bytes of items for a call whose lists are made whole.
+const WHOLE_BYTES_MAX: usize = 400_000_000;
 
 pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     let style = context.style.clone();
     vec![Function::typed(
-        "generate_series_list",
+        NAME,
         Volatility::Stable,
         |types| Ok(SqlType::Array(Box::new(item_type(types)))),
-        move |args| match item_type(args.types) {
-            SqlType::Numeric(_) => numerics(args),
-            ty @ (SqlType::Timestamp(_) | SqlType::Timestamptz(_)) => times(args, &ty, &style),
-            ty => integers(args, &ty),
-        },
+        move |args| Series::new(args, &style)?.into_lists(args.rows()),
     )]
 }
 
@@ -55,79 +55,207 @@ fn no_step() -> Error {
     Error::new(SqlState::INVALID_PARAMETER_VALUE, "step size cannot equal zero")
 }
 
-/// Collects the series of each row, from `start` until `next` returns no item.
-struct Items<T> {
-    values: Vec<T>,
-    counts: Vec<usize>,
+/// The series of a call for the rows of a batch. Items are generated only on request.
+pub struct Series {
+    item: SqlType,
+    item_bytes: usize,
+    rows: Rows,
 }
 
-impl<T: Clone + PartialOrd> Items<T> {
-    fn new(rows: usize) -> Self {
-        Items { values: Vec::new(), counts: Vec::with_capacity(rows) }
+enum Rows {
+    Integers(Progress<i64, i64>),
+    Numerics(Progress<Numeric, Numeric>),
+    Times(Progress<i64, (IntervalMonthDayNano, Zone)>),
+}
+
+impl Series {
+    /// Series of up to this many bytes may be made at once, as a constant or for a statement that runs inline.
+    pub const SHORT_BYTES: usize = 2 << 20;
+
+    /// Whether a function is `generate_series`.
+    pub fn is_function(function: &ScalarUDF) -> bool {
+        style_of(function).is_some()
     }
 
-    fn push_row(&mut self, start: T, stop: T, up: bool, next: impl Fn(T) -> Result<Option<T>>) -> Result<()> {
-        let before = self.values.len();
-        let mut at = start;
-        let mut pace = InterruptPace::default();
-        while if up { at <= stop } else { at >= stop } {
-            pace.step()?;
-            self.values.push(at.clone());
-            // Wider items reach the memory limit sooner.
-            if self.values.len() * size_of::<T>() > LIMIT * size_of::<i64>() {
-                return Err(too_long());
+    /// Whether an expression is a call of `generate_series`.
+    pub fn is_call(expr: &Arc<dyn PhysicalExpr>) -> bool {
+        expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| Series::is_function(call.fun()))
+    }
+
+    /// Evaluates and checks the arguments of such a call. Returns `None` for any other expression.
+    pub fn of(expr: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> DfResult<Option<Series>> {
+        let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() else { return Ok(None) };
+        let Some(style) = style_of(call.fun()) else { return Ok(None) };
+        let (mut arrays, mut fields, rows) = (Vec::new(), Vec::new(), batch.num_rows());
+        for arg in call.args() {
+            arrays.push(arg.evaluate(batch)?.into_array(rows)?);
+            fields.push(arg.return_field(batch.schema_ref())?);
+        }
+        let types = crate::types(&fields);
+        Series::new(&Args { arrays: &arrays, types: &types, rows }, style).map(Some).map_err(to_datafusion)
+    }
+
+    fn new(args: &Args<'_>, style: &CastStyle) -> Result<Series> {
+        let item = item_type(args.types);
+        let (rows, item_bytes) = match item {
+            SqlType::Numeric(_) => {
+                let numerics = numerics(args)?;
+                let digits =
+                    |it: &Rest<Numeric, Numeric>| it.next.plus(&it.step).heap_bytes() + it.stop.heap_bytes();
+                let longest = numerics.rests.iter().flatten().map(digits).max().unwrap_or(0);
+                (Rows::Numerics(numerics), size_of::<Numeric>() + longest)
             }
-            match next(at.clone())? {
-                // A step from infinity gives infinity, so the series would never end.
-                Some(following) if following == at => return Err(too_long()),
-                Some(following) => at = following,
-                None => break,
+            SqlType::Timestamp(_) | SqlType::Timestamptz(_) => {
+                (Rows::Times(times(args, &item, style)?), size_of::<i64>())
+            }
+            _ => (Rows::Integers(integers(args)?), size_of::<i64>()),
+        };
+        Ok(Series { item, item_bytes, rows })
+    }
+
+    /// About the bytes of the longest item.
+    pub fn item_bytes(&self) -> usize {
+        self.item_bytes
+    }
+
+    /// Generates up to `count_max` further items of a row, and returns their number.
+    pub fn advance(&mut self, row: usize, count_max: usize) -> Result<usize> {
+        match &mut self.rows {
+            Rows::Integers(it) => it.advance(row, count_max, |at, step| Ok(at.checked_add(*step))),
+            Rows::Numerics(it) => it.advance(row, count_max, |at, step| Ok(Some(at.plus(step)))),
+            Rows::Times(it) => {
+                it.advance(row, count_max, |at, (step, zone)| match later(*at, *step, *zone) {
+                    // A step from infinity gives infinity, so the series would never end.
+                    Some(following) if following == *at => Err(too_long()),
+                    Some(following) => Ok(Some(following)),
+                    None => Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range")),
+                })
             }
         }
-        self.counts.push(self.values.len() - before);
-        Ok(())
+    }
+
+    /// Whether a row has items that have not been generated.
+    pub fn has_more(&self, row: usize) -> bool {
+        match &self.rows {
+            Rows::Integers(it) => it.rests[row].is_some(),
+            Rows::Numerics(it) => it.rests[row].is_some(),
+            Rows::Times(it) => it.rests[row].is_some(),
+        }
+    }
+
+    /// Removes the items that have been generated, and returns them in that order.
+    pub fn take_items(&mut self) -> Result<ArrayRef> {
+        let items: ArrayRef = match &mut self.rows {
+            Rows::Integers(it) => Arc::new(Int64Array::from(std::mem::take(&mut it.items))),
+            Rows::Times(it) => Arc::new(TimestampMicrosecondArray::from(std::mem::take(&mut it.items))),
+            Rows::Numerics(it) => {
+                let mut items = std::mem::take(&mut it.items).into_iter();
+                return NumericBuilder::collect(&self.item, items.len(), |_| Ok(items.next()));
+            }
+        };
+        Ok(arrow::compute::cast(&items, &self.item.arrow_type())?)
+    }
+
+    /// All items, as a list for each row.
+    fn into_lists(mut self, rows: usize) -> Result<ArrayRef> {
+        let (mut counts, mut room) = (Vec::with_capacity(rows), WHOLE_BYTES_MAX / self.item_bytes);
+        for row in 0..rows {
+            let count = self.advance(row, room)?;
+            if self.has_more(row) {
+                return Err(too_long());
+            }
+            counts.push(count);
+            room -= count;
+        }
+        let (offsets, items) = (arrow::buffer::OffsetBuffer::from_lengths(counts), self.take_items()?);
+        Ok(Arc::new(ListArray::try_new(Arc::new(self.item.field("item", true)), offsets, items, None)?))
     }
 }
 
-fn list(item: &SqlType, items: ArrayRef, counts: Vec<usize>) -> Result<ArrayRef> {
-    let offsets = arrow::buffer::OffsetBuffer::from_lengths(counts);
-    Ok(Arc::new(ListArray::try_new(Arc::new(item.field("item", true)), offsets, items, None)?))
+/// The settings of the session for which a function was made, if it is `generate_series`.
+fn style_of(function: &ScalarUDF) -> Option<&CastStyle> {
+    let function = function.inner().downcast_ref::<Function>()?;
+    match &function.recipe {
+        Some(Recipe::Session(style, _)) if function.name == NAME => Some(style.0.as_ref()),
+        _ => None,
+    }
 }
 
-fn integers(args: &Args<'_>, item: &SqlType) -> Result<ArrayRef> {
+/// The part of a series that has not been generated.
+struct Rest<T, S> {
+    next: T,
+    stop: T,
+    step: S,
+    ascends: bool,
+}
+
+impl<T: PartialOrd, S> Rest<T, S> {
+    fn has_item(&self) -> bool {
+        if self.ascends { self.next <= self.stop } else { self.next >= self.stop }
+    }
+}
+
+/// The series of all rows, with items of type `T` and steps of type `S`.
+struct Progress<T, S> {
+    /// A row without further items has `None`.
+    rests: Vec<Option<Rest<T, S>>>,
+    items: Vec<T>,
+}
+
+impl<T: Clone + PartialOrd, S> Progress<T, S> {
+    fn new(rows: usize, series: impl Fn(usize) -> Result<Option<Rest<T, S>>>) -> Result<Self> {
+        let rests = (0..rows).map(|row| series(row).map(|rest| rest.filter(Rest::has_item)));
+        Ok(Progress { rests: rests.collect::<Result<_>>()?, items: Vec::new() })
+    }
+
+    /// As [`Series::advance`]. `after` returns `None` at the end of the type's range.
+    fn advance(
+        &mut self,
+        row: usize,
+        count_max: usize,
+        after: impl Fn(&T, &S) -> Result<Option<T>>,
+    ) -> Result<usize> {
+        let Some(rest) = &mut self.rests[row] else { return Ok(0) };
+        let mut pace = InterruptPace::default();
+        for count in 1..=count_max {
+            pace.step()?;
+            self.items.push(rest.next.clone());
+            let following = after(&rest.next, &rest.step)?;
+            let goes_on = following.is_some_and(|following| {
+                rest.next = following;
+                rest.has_item()
+            });
+            if !goes_on {
+                self.rests[row] = None;
+                return Ok(count);
+            }
+        }
+        Ok(count_max)
+    }
+}
+
+fn integers(args: &Args<'_>) -> Result<Progress<i64, i64>> {
     let (start, stop) = (args.int8(0)?, args.int8(1)?);
     let step = if args.count() > 2 { Some(args.int8(2)?) } else { None };
-    let mut items = Items::<i64>::new(args.rows());
-    for row in 0..args.rows() {
+    Progress::new(args.rows(), |row| {
         if start.is_null(row) || stop.is_null(row) || step.as_ref().is_some_and(|step| step.is_null(row)) {
-            items.counts.push(0);
-            continue;
+            return Ok(None);
         }
         let step = step.as_ref().map_or(1, |step| step.value(row));
         if step == 0 {
             return Err(no_step());
         }
-        // The length is known without generating any item.
-        let (first, last) = (i128::from(start.value(row)), i128::from(stop.value(row)));
-        if (last - first) / i128::from(step) >= LIMIT as i128 {
-            return Err(too_long());
-        }
-        items.push_row(start.value(row), stop.value(row), step > 0, |at| Ok(at.checked_add(step)))?;
-    }
-    let values = PrimitiveArray::<Int64Type>::from(items.values);
-    list(item, arrow::compute::cast(&values, &item.arrow_type())?, items.counts)
+        Ok(Some(Rest { next: start.value(row), stop: stop.value(row), step, ascends: step > 0 }))
+    })
 }
 
-fn numerics(args: &Args<'_>) -> Result<ArrayRef> {
-    let item = SqlType::Numeric(None);
+fn numerics(args: &Args<'_>) -> Result<Progress<Numeric, Numeric>> {
     let column = |index| crate::numeric::numerics(args, index);
     let (start, stop, step) = (column(0)?, column(1)?, (args.count() > 2).then(|| column(2)).transpose()?);
-    let mut items = Items::<Numeric>::new(args.rows());
-    for row in 0..args.rows() {
+    Progress::new(args.rows(), |row| {
         let step = step.as_ref().map_or(Some(Numeric::ONE), |step| step.get(row));
         let (Some(start), Some(stop), Some(step)) = (start.get(row), stop.get(row), step) else {
-            items.counts.push(0);
-            continue;
+            return Ok(None);
         };
         let named = [("start value", &start), ("stop value", &stop), ("step size", &step)];
         if let Some((name, value)) = named.into_iter().find(|(_, value)| !value.is_finite()) {
@@ -137,19 +265,15 @@ fn numerics(args: &Args<'_>) -> Result<ArrayRef> {
         if step.is_zero() {
             return Err(no_step());
         }
-        // The length is known without making any item. Long numbers reach the limit sooner.
-        let words =
-            (size_of::<Numeric>() + start.plus(&step).heap_bytes() + stop.heap_bytes()) / size_of::<i64>();
-        if stop.minus(&start).whole_quotient(&step)? >= Numeric::from((LIMIT / words) as i64) {
-            return Err(too_long());
-        }
-        items.push_row(start, stop, !step.is_negative(), |at| Ok(Some(at.plus(&step))))?;
-    }
-    let mut values = items.values.into_iter();
-    list(&item, NumericBuilder::collect(&item, values.len(), |_| Ok(values.next()))?, items.counts)
+        Ok(Some(Rest { next: start, stop, ascends: !step.is_negative(), step }))
+    })
 }
 
-fn times(args: &Args<'_>, item: &SqlType, style: &CastStyle) -> Result<ArrayRef> {
+fn times(
+    args: &Args<'_>,
+    item: &SqlType,
+    style: &CastStyle,
+) -> Result<Progress<i64, (IntervalMonthDayNano, Zone)>> {
     if args.count() < 3 {
         return Err(Error::new(
             SqlState::UNDEFINED_FUNCTION,
@@ -165,12 +289,10 @@ fn times(args: &Args<'_>, item: &SqlType, style: &CastStyle) -> Result<ArrayRef>
     let step = step.as_primitive::<IntervalMonthDayNanoType>();
     let own = if *item == SqlType::Timestamptz(None) { style.input.time_zone } else { Zone::UTC };
     let names = if args.count() > 3 { Some(args.text(3)?) } else { None };
-    let mut items = Items::<i64>::new(args.rows());
-    for row in 0..args.rows() {
+    Progress::new(args.rows(), |row| {
         let no_zone = names.as_ref().is_some_and(|names| names.is_null(row));
         if start.is_null(row) || stop.is_null(row) || step.is_null(row) || no_zone {
-            items.counts.push(0);
-            continue;
+            return Ok(None);
         }
         let zone = names.as_ref().map_or(Ok(own), |names| zone_named(names.value(row)))?;
         let step = step.value(row);
@@ -180,13 +302,13 @@ fn times(args: &Args<'_>, item: &SqlType, style: &CastStyle) -> Result<ArrayRef>
         if length == 0 {
             return Err(no_step());
         }
-        items.push_row(start.value(row), stop.value(row), length > 0, |at| {
-            let out_of_range = || Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range");
-            later(at, step, zone).map(Some).ok_or_else(out_of_range)
-        })?;
-    }
-    let values = PrimitiveArray::<TimestampMicrosecondType>::from(items.values);
-    list(item, arrow::compute::cast(&values, &item.arrow_type())?, items.counts)
+        Ok(Some(Rest {
+            next: start.value(row),
+            stop: stop.value(row),
+            step: (step, zone),
+            ascends: length > 0,
+        }))
+    })
 }
 
 /// Adds an interval to an instant: months and days by the zone's calendar, and the rest as elapsed time.

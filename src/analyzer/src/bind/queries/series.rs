@@ -1,4 +1,4 @@
-//! Reads `generate_series` between integer constants as a table, so that its rows are made on demand and need no memory.
+//! Reads `generate_series` between integer constants as a table, so that the planner knows the number and the order of its rows.
 
 use super::from::scan;
 use crate::bind::analyzer::Analyzer;
@@ -30,7 +30,7 @@ impl Analyzer<'_> {
         Ok(Some(rows))
     }
 
-    /// The rows of a series with these arguments. `None` if it has to be built as a list.
+    /// The rows of a series with these arguments. `None` if it has to be unnested from a list.
     pub(super) fn scanned_series(&mut self, args: &[Expr]) -> Result<Option<LogicalPlan>> {
         let bound = |arg: &Expr| match arg {
             Expr::Literal(ScalarValue::Int32(Some(value)), None) => Some(lit(i64::from(*value))),
@@ -39,7 +39,7 @@ impl Analyzer<'_> {
         };
         let state = self.binder.engine.functions().as_ref();
         let series = state.table_functions().get("generate_series").filter(|_| args.len() > 1);
-        // With a parameter, the whole series would be built as a list.
+        // With a parameter, the series would be planned without its length.
         let is_parameter = |arg: &Expr| {
             matches!(arg, Expr::Placeholder(_))
                 && matches!(self.typing().of(arg), Ok(SqlType::Int4 | SqlType::Int8))

@@ -242,7 +242,7 @@ fn with_scans(
             replace_children_if_necessary(plan.clone(), inputs)?,
             side,
         )?));
-    } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+    } else if let Some(projection) = as_planned(plan).downcast_ref::<ProjectionExec>() {
         substitute(key, &outputs_of(projection))?
     } else if let Some(kept) = plan.downcast_ref::<FilterExec>().and_then(|it| it.projection().as_ref()) {
         shifted(&key, |at| kept[at])?
