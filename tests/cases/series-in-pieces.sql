@@ -8,6 +8,10 @@ SELECT generate_series(0.5, 1e15, 0.25) LIMIT 2;
 SELECT generate_series(timestamp '2020-01-01', timestamp 'infinity', interval '1 second') LIMIT 2;
 SELECT generate_series(date '2020-01-01', date '9999-01-01', interval '1 second') LIMIT 2;
 SELECT generate_series(1, 2000000000), generate_series(5, 6) LIMIT 3;
+PREPARE first_two (bigint) AS SELECT generate_series(1, $1) LIMIT 2;
+EXECUTE first_two(3);
+EXECUTE first_two(3);
+EXECUTE first_two(9000000000);
 DELETE FROM t WHERE id = 1;
 -- The pieces of a row continue each other, also in the lists and the numbers beside the series.
 SELECT id, count(*), sum(g), max(g) FROM t, generate_series(1, n) g GROUP BY id ORDER BY id;

@@ -22,6 +22,7 @@ use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
 use crate::search::SearchExec;
 use crate::spill::copied_constants::copies_too_much;
+use crate::spill::long_lists::series::SeriesColumns;
 use crate::spill::long_lists::unnested_bytes;
 use crate::system::SystemScanExec;
 use crate::windows::{KeyChanges, Window, calls_of};
@@ -174,7 +175,7 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         return Ok(Some(vec![RecordBatch::try_new(plan.schema(), [found.columns(), &results].concat())?]));
     }
     if let Some(unnest) = plan.downcast_ref::<UnnestExec>() {
-        let Some(found) = rows(unnest.input(), run)? else { return Ok(None) };
+        let Some(found) = input_of_unnest(unnest, run)? else { return Ok(None) };
         if found.iter().any(|batch| unnested_bytes(unnest, batch) > JOINED_BYTES_MAX) {
             return Ok(None);
         }
@@ -205,6 +206,13 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         with_values.results().set(subquery.index, value)?;
     }
     rows(with_values.input(), run)
+}
+
+/// The rows with the lists of an unnest, unless these are long series.
+fn input_of_unnest(unnest: &UnnestExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+    let Some((columns, input)) = SeriesColumns::of(unnest) else { return rows(unnest.input(), run) };
+    let Some(found) = rows(input, run)? else { return Ok(None) };
+    found.iter().filter(|batch| batch.num_rows() > 0).map(|batch| columns.if_short(batch)).collect()
 }
 
 /// Whether a merge reads the partitions of one sort, rather than branches that are sorted separately.

@@ -1,6 +1,7 @@
 //! Estimates the size of the rows that an operator returns, and of those in a batch.
 
 use super::copied_constants::Copies;
+use super::stand_in::as_planned;
 use crate::expressions::params::Param;
 use crate::operators::fetch_columns::FetchColumnsExec;
 use crate::operators::work_table::WorkTableExec;
@@ -75,7 +76,7 @@ pub(crate) fn long_value_bytes(plan: &Plan) -> usize {
 
 /// The bytes of the vectors of which a projection makes views. An operator that holds or spills the views does so with the vectors.
 fn viewed_bytes(plan: &Plan) -> usize {
-    let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return 0 };
+    let Some(projection) = as_planned(plan).downcast_ref::<ProjectionExec>() else { return 0 };
     let calls = projection.expr().iter().filter_map(|it| it.expr.downcast_ref::<ScalarFunctionExpr>());
     let bytes = |call: &ScalarFunctionExpr| match call.args()[0].data_type(&projection.input().schema()) {
         Ok(DataType::FixedSizeList(_, dimensions)) => size_of::<f32>() * dimensions as usize,
@@ -90,7 +91,7 @@ pub(crate) fn computed_bytes(plan: &Plan) -> usize {
 }
 
 fn computed_values(plan: &Plan, bytes: impl Fn(&DataType, &Expression) -> usize) -> usize {
-    let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return 0 };
+    let Some(projection) = as_planned(plan).downcast_ref::<ProjectionExec>() else { return 0 };
     // A long value in a single row says nothing about the rows that are made from it.
     if projection.input().is::<PlaceholderRowExec>() {
         return 0;

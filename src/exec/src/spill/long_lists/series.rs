@@ -72,6 +72,13 @@ impl SeriesColumns {
         self.outputs.iter().map(merged).collect()
     }
 
+    /// The columns for a batch, or `None` if its series are not short.
+    pub(crate) fn if_short(&self, batch: &RecordBatch) -> Result<Option<RecordBatch>> {
+        let mut pieces = self.pieces(batch, Series::SHORT_BYTES, usize::MAX)?;
+        let first = pieces.piece()?;
+        Ok((pieces.row == pieces.rows).then_some(first))
+    }
+
     /// The columns for a batch, in pieces in which each series has at most so many bytes and items.
     fn pieces(&self, batch: &RecordBatch, bytes_max: usize, items_max: usize) -> Result<Pieces> {
         let rows = batch.num_rows();
