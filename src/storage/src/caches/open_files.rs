@@ -2,7 +2,6 @@
 //! default. Above the limit, the clock algorithm closes files that have not been used recently, and they are reopened on demand.
 //! The cache of a remote store advances the same clock to get back within its size limit.
 
-use crate::off_the_runtime;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::Result;
@@ -14,8 +13,6 @@ use std::time::{Duration, Instant};
 
 /// Opening a file examines at most this many others, so that it takes a bounded time even if all are in use.
 const EXAMINED_MAX: usize = 64;
-/// How long a reader may hold up its runtime's other tasks while another reader opens the file, which may include a repair.
-const INLINE_WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// For how long a file must have been unused before it is closed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -143,8 +140,7 @@ impl<K: Eq + Hash, T: Debug + Send + Sync + 'static> Files<K, T> {
             }))
         };
         let shared = self.slots.lock().entry(key).or_insert_with(closed).clone();
-        let mut slot =
-            shared.try_lock_for(INLINE_WAIT_MAX).unwrap_or_else(|| off_the_runtime(|| shared.lock()));
+        let mut slot = shared.lock();
         drop(slot.file.take_if(|file| !is_whole(file)));
         if let Some(file) = slot.file.clone() {
             slot.was_used = true;

@@ -9,7 +9,6 @@ use super::{ObjectRef, Objects, Store};
 use crate::caches::block_lru::Access;
 use crate::caches::disk_blocks::DiskBlocks;
 use crate::caches::open_files::{IdleMin, OpenFiles};
-use crate::off_the_runtime;
 use parking_lot::Mutex;
 use quiver_base::Result;
 use quiver_index::Mapped;
@@ -164,7 +163,7 @@ impl Objects {
             self.drop_cached(std::slice::from_ref(&object.path));
         }
         self.make_room(object.bytes);
-        off_the_runtime(|| store.download(object, &self.maps))?;
+        store.download(object, &self.maps)?;
         self.shrink_blocks(0, 0);
         self.map_checked(object, &file)
     }
