@@ -141,6 +141,10 @@ impl Cluster {
     pub async fn announce_stop(self: &Arc<Self>) {
         let Some(nodes) = self.replica.nodes.clone() else { return };
         nodes.will_stop.store(true, Ordering::Release);
+        // A report to a lost leader may still hold the connection, and the stop must not wait for its timeout.
+        if nodes.leader.borrow().is_none() {
+            return;
+        }
         let (cluster, threads) = (self.clone(), nodes.threads().clone());
         let report = threads.spawn(async move {
             // A failure closes the connection, and the leader then regards the node as silent.
