@@ -205,6 +205,12 @@ impl Nodes {
         (!report.is_draining && !report.has_failed).then_some(report.missing_objects)
     }
 
+    /// Whether a node's last report shows that it is still fetching objects. A node that has failed would never finish.
+    pub(crate) fn is_fetching(&self, node: NodeId) -> bool {
+        let reports = self.reports.lock();
+        reports.get(&node).is_some_and(|(_, report)| report.missing_objects > 0 && !report.has_failed)
+    }
+
     /// The address in a node's last report, if that report is recent.
     pub(crate) fn reported_address(&self, node: NodeId) -> Option<String> {
         let reports = self.reports.lock();

@@ -208,8 +208,7 @@ impl Membership {
                 format!("without node {number} only {} of {left} voting nodes would be alive", alive.len());
             return refused(message, "Add a node first, or start those that are down.");
         }
-        let lacks = |node: &NodeId| nodes.missing_objects_of(*node).is_some_and(|missing| missing > 0);
-        if alive.iter().any(lacks) {
+        if alive.iter().any(|node| nodes.is_fetching(*node)) {
             let message =
                 format!("the remaining nodes are still fetching objects that node {number} may have");
             return refused(message, "Wait until quiver.nodes shows no missing_objects.");
