@@ -65,7 +65,7 @@ pub use qualified_name::split_name;
 use quiver_workspace_hack as _;
 pub use records::RecordType;
 pub use row_store::RowStore;
-pub use scheduling::{STACK_BYTES, Turns, allow_blocking, may_block, take_turns, yield_to_others};
+pub use scheduling::{STACK_BYTES, Turns, may_block, take_turns, with_blocking_allowed, yield_to_others};
 pub use secret::Secret;
 pub use shape::Shape;
 pub use temporary_files::{TemporaryBytes, TemporaryFile, TemporaryFiles};

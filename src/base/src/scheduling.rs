@@ -24,9 +24,17 @@ thread_local! {
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Allows this thread to block for a short time although it runs async code, because it serves only a few sessions.
-pub fn allow_blocking() {
-    MAY_BLOCK.set(true);
+/// Runs `work`, which may block this thread for a short time although it is async code, because the thread serves only a few
+/// sessions.
+pub fn with_blocking_allowed<T>(work: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            MAY_BLOCK.set(self.0);
+        }
+    }
+    let _restore = Restore(MAY_BLOCK.replace(true));
+    work()
 }
 
 /// Whether this thread may block for a short time.

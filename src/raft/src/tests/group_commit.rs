@@ -5,17 +5,14 @@ use std::sync::mpsc::channel;
 use std::thread::{self, JoinHandle};
 
 use futures::executor::block_on;
-use quiver_base::{SqlState, allow_blocking};
+use quiver_base::{SqlState, with_blocking_allowed};
 
 use super::*;
 
 const PROPOSERS: usize = 8;
 
 fn proposer<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    thread::spawn(|| {
-        allow_blocking();
-        work()
-    })
+    thread::spawn(|| with_blocking_allowed(work))
 }
 
 #[tokio::test]

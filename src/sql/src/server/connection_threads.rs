@@ -83,7 +83,6 @@ impl ConnectionThread {
             .worker_threads(1)
             .thread_name("quiver-session")
             .thread_stack_size(quiver_base::STACK_BYTES)
-            .on_thread_start(quiver_base::allow_blocking)
             .enable_io()
             .build()
             .map_err(|cause| Error::io("cannot start a thread for connections", cause))?;
@@ -151,7 +150,8 @@ impl<F: Future> Future for Within<F> {
         let _entered = server.enter();
         let state = self.state.clone();
         let _computing = Computing::begin(&state);
-        self.future.as_mut().poll(cx)
+        // This is not set once for the thread, because `block_in_place` moves the sessions to a thread of the server's pool.
+        quiver_base::with_blocking_allowed(|| self.future.as_mut().poll(cx))
     }
 }
 
@@ -214,5 +214,23 @@ mod tests {
         let place = threads.place().unwrap();
         let blocked = place.within(async { tokio::task::block_in_place(|| 7) });
         assert_eq!(place.thread.spawn(blocked).await.unwrap(), 7);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_session_may_block_on_the_thread_that_takes_over() {
+        let threads = ConnectionThreads::new();
+        let place = threads.place().unwrap();
+        let (begun, waits) = std::sync::mpsc::channel();
+        let (ends, end) = std::sync::mpsc::channel::<()>();
+        let blocked = place.thread.spawn(place.within(async move {
+            tokio::task::block_in_place(move || {
+                begun.send(()).unwrap();
+                end.recv().unwrap();
+            });
+        }));
+        waits.recv().unwrap();
+        assert!(place.thread.spawn(place.within(async { quiver_base::may_block() })).await.unwrap());
+        ends.send(()).unwrap();
+        blocked.await.unwrap();
     }
 }
