@@ -75,6 +75,13 @@ impl Nodes {
         self.reports.lock().get(&node).is_some_and(|(at, _)| at.elapsed() < SILENCE_MAX)
     }
 
+    /// Whether all other nodes that report to this one have said that they are stopping.
+    pub(super) fn are_others_stopping(&self) -> bool {
+        let reports = self.reports.lock();
+        let mut others = reports.iter().filter(|(node, _)| **node != self.node).peekable();
+        others.peek().is_some() && others.all(|(_, (_, report))| report.is_stopping)
+    }
+
     /// Whether a node has reported that it has applied nearly all of a group's log, and lacks no object.
     pub(super) fn has_caught_up(&self, node: NodeId, group: GroupId, commit: LogIndex) -> bool {
         let reports = self.reports.lock();

@@ -23,6 +23,9 @@ impl Membership {
         let (Ok(raft), Some(nodes)) = (self.replica.proposer.raft(), &self.replica.nodes) else { return };
         let deadline = Instant::now() + HAND_OVER_MAX;
         while raft.is_leader(GroupId::META) && !self.replica.is_sole_voter() && Instant::now() < deadline {
+            if nodes.are_others_stopping() {
+                return;
+            }
             if let Err(error) = self.hand_over_once(nodes).await {
                 tracing::debug!(%error, "the lead could not be handed over yet");
             }
