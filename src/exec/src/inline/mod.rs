@@ -236,6 +236,9 @@ fn over(
 
 fn filtered(filter: &FilterExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     let Some(found) = rows(filter.input(), run)? else { return Ok(None) };
+    if copies_too_much(filter, found.iter().map(RecordBatch::num_rows).sum()) {
+        return Ok(None);
+    }
     let passing = found.into_iter().map(|mut batch| {
         let passes = passes(filter.predicate(), &batch)?;
         if passes.true_count() < batch.num_rows() {

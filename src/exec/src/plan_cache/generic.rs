@@ -38,6 +38,8 @@ pub struct GenericPlan {
     pub(super) may_be_continued: bool,
     /// The projections whose values may be too long for the inline executor.
     pub(super) wide: Vec<Plan>,
+    /// Whether `projection` may copy a long constant for each row, so that each run has to measure it.
+    pub(super) projection_may_copy: bool,
     /// The source of the statistics for its BM25 scores, if it has any.
     pub(super) scorers: Option<Arc<Scorers>>,
     pub(super) scanned: Vec<Scanned>,

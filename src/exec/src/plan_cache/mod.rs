@@ -39,7 +39,7 @@ use crate::scan::key_lookup::KeyLookup;
 use crate::scan::partitions::rough_rows;
 use crate::search::{SearchExec, sorts_looked_up_rows};
 use crate::simplify::has_count;
-use crate::spill::copied_constants::copies_too_much;
+use crate::spill::copied_constants::{copies_too_much, may_copy_too_much};
 use crate::spill::widths::{computed_bytes, wide_projections};
 use crate::{Engine, QueryContext};
 use datafusion::common::ScalarValue;
@@ -126,6 +126,7 @@ impl Engine {
             false if may_change_something(&reusable.plan) => Execution::Streamed,
             false => Execution::InlineFirst,
         };
+        let projection_may_copy = projection.as_deref().is_some_and(|it| may_copy_too_much(it));
         let generic = GenericPlan {
             reusable,
             projection,
@@ -133,6 +134,7 @@ impl Engine {
             execution,
             may_be_continued,
             wide,
+            projection_may_copy,
             scorers,
             scanned,
             intermediate: context.intermediate_counts().collect(),
@@ -168,8 +170,8 @@ impl Engine {
             task: &|| Arc::new(self.task(context.clone())),
         };
         let row_bytes: usize = generic.wide.iter().map(computed_bytes).sum();
-        let is_too_wide =
-            |rows: usize| generic.projection.as_deref().is_some_and(|it| copies_too_much(it, rows));
+        let copying = generic.projection.as_deref().filter(|_| generic.projection_may_copy);
+        let is_too_wide = |rows: usize| copying.is_some_and(|it| copies_too_much(it, rows));
         if generic.execution == Execution::InlineFirst
             && row_bytes * inline::SOURCE_ROWS_MAX <= self.memory().limit_bytes() / INLINE_SHARE
             && let Some(rows) =

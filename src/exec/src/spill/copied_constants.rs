@@ -9,7 +9,7 @@ use crate::expressions::params::Param;
 use crate::plan_nodes::{Expression, Plan};
 use crate::scan::value_widths::fixed_width;
 use crate::short_circuit::inlined;
-use arrow::datatypes::Schema;
+use arrow::datatypes::{DataType, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -29,8 +29,10 @@ use std::sync::Arc;
 
 /// The copies for one batch take about this many bytes.
 const COPIES_BYTES_MAX: usize = 8 << 20;
-/// So few rows are not worth measuring their expressions.
-const UNMEASURED_ROWS_MAX: usize = 16;
+/// A plan leaves the inline executor or gets further operators only for larger copies. A full batch of a usual query vector is smaller.
+const UNCUT_BYTES_MAX: usize = 64 << 20;
+/// So few rows, as a search or a look-up returns, are not worth measuring their expressions.
+const UNMEASURED_ROWS_MAX: usize = 128;
 
 /// The functions whose results contain their arguments, besides those that concatenate or that build JSON. Most others only look
 /// something up in a long constant, and small batches would slow them down.
@@ -39,6 +41,14 @@ const COPYING_FUNCTIONS: [&str; 15] = [
     "array_append", "array_cat", "array_prepend", "array_remove", "array_replace", "array_to_string", "cast", "encode", "format",
     "lower", "make_array", "overlay", "repeat", "replace", "upper",
 ];
+
+/// The constants whose values are not known yet. They are taken to be long, unless their type has a fixed width.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unknown {
+    Nothing,
+    Subqueries,
+    SubqueriesAndParameters,
+}
 
 /// The bytes that an expression takes from constants.
 #[derive(Clone, Copy)]
@@ -50,20 +60,20 @@ pub(super) enum Copies {
 }
 
 impl Copies {
-    /// Measures an expression. The value of a subquery is taken to have at least `subquery_bytes`.
-    pub(super) fn of(expr: &Expression, subquery_bytes: usize) -> Copies {
+    /// Measures an expression.
+    pub(super) fn of(expr: &Expression, unknown: Unknown) -> Copies {
         if expr.is::<Column>() {
             return Copies::ForEachRow(0);
         }
-        if let Some(bytes) = constant_bytes(expr, subquery_bytes) {
+        if let Some(bytes) = constant_bytes(expr, unknown) {
             return Copies::Constant(bytes);
         }
         if let Ok(Some(inner)) = inlined(expr) {
-            return Copies::of(&inner, subquery_bytes);
+            return Copies::of(&inner, unknown);
         }
         let (mut longest, mut below) = (0, expr.is_volatile_node().then_some(0));
         for operand in expr.children() {
-            match Copies::of(operand, subquery_bytes) {
+            match Copies::of(operand, unknown) {
                 Copies::Constant(bytes) => longest = bytes.max(longest),
                 Copies::ForEachRow(bytes) => below = Some(below.unwrap_or(0) + bytes),
             }
@@ -93,18 +103,26 @@ impl Copies {
 }
 
 /// The size of a literal, a parameter or a subquery's value. Returns `None` for any other expression.
-fn constant_bytes(expr: &Expression, subquery_bytes: usize) -> Option<usize> {
+fn constant_bytes(expr: &Expression, unknown: Unknown) -> Option<usize> {
     if let Some(literal) = expr.downcast_ref::<Literal>() {
         return Some(value_bytes(literal.value()));
     }
+    let assumed = |ty: &DataType| if fixed_width(ty).is_some() { 0 } else { COPIES_BYTES_MAX };
     if let Some(param) = Param::of(expr) {
-        return Some(param.measured(value_bytes).unwrap_or(0));
+        return Some(match unknown {
+            Unknown::SubqueriesAndParameters => assumed(param.data_type()),
+            Unknown::Nothing | Unknown::Subqueries => param.measured(value_bytes).unwrap_or(0),
+        });
     }
-    expr.is::<ScalarSubqueryExpr>().then(|| {
-        match expr.evaluate(&RecordBatch::new_empty(Arc::new(Schema::empty()))) {
-            Ok(ColumnarValue::Scalar(value)) => value_bytes(&value).max(subquery_bytes),
-            _ => subquery_bytes,
-        }
+    if !expr.is::<ScalarSubqueryExpr>() {
+        return None;
+    }
+    if unknown != Unknown::Nothing {
+        return Some(expr.data_type(&Schema::empty()).map_or(0, |ty| assumed(&ty)));
+    }
+    Some(match expr.evaluate(&RecordBatch::new_empty(Arc::new(Schema::empty()))) {
+        Ok(ColumnarValue::Scalar(value)) => value_bytes(&value),
+        _ => 0,
     })
 }
 
@@ -146,25 +164,35 @@ fn summed(operator: &dyn ExecutionPlan, measure: impl Fn(&Expression) -> usize) 
 
 /// The bytes that an operator copies for each row while it computes its expressions.
 pub(super) fn copied_bytes(operator: &dyn ExecutionPlan) -> usize {
-    summed(operator, |expr| Copies::of(expr, 0).while_computed())
+    summed(operator, |expr| Copies::of(expr, Unknown::Nothing).while_computed())
 }
 
 fn fitting_rows(row_bytes: usize) -> usize {
     (COPIES_BYTES_MAX / row_bytes.max(1)).max(1)
 }
 
-/// For how many of so many rows a condition may be evaluated together.
-pub(crate) fn rows_at_once(condition: &Expression, rows: usize) -> usize {
-    if rows <= UNMEASURED_ROWS_MAX {
-        return rows;
-    }
-    fitting_rows(Copies::of(condition, 0).while_computed()).min(rows)
+/// Whether a condition may copy a long constant in any run of its plan.
+pub(crate) fn may_copy(condition: &Expression) -> bool {
+    fitting_rows(Copies::of(condition, Unknown::SubqueriesAndParameters).while_computed()) < BATCH_ROWS
+}
+
+/// The most rows for which a condition may be evaluated together.
+pub(crate) fn rows_at_once(condition: &Expression) -> usize {
+    fitting_rows(Copies::of(condition, Unknown::Nothing).while_computed())
+}
+
+fn exceeds_limit(operator: &dyn ExecutionPlan, rows: usize, unknown: Unknown) -> bool {
+    summed(operator, |expr| Copies::of(expr, unknown).as_column()).saturating_mul(rows) > UNCUT_BYTES_MAX
+}
+
+/// Whether [`copies_too_much`] may hold for a full batch in any run of an operator's plan.
+pub(crate) fn may_copy_too_much(operator: &dyn ExecutionPlan) -> bool {
+    exceeds_limit(operator, BATCH_ROWS, Unknown::SubqueriesAndParameters)
 }
 
 /// Whether the copies that an operator makes for so many rows are too large to be made together.
 pub(crate) fn copies_too_much(operator: &dyn ExecutionPlan, rows: usize) -> bool {
-    rows > UNMEASURED_ROWS_MAX
-        && rows > fitting_rows(summed(operator, |expr| Copies::of(expr, 0).as_column()))
+    rows > UNMEASURED_ROWS_MAX && exceeds_limit(operator, rows, Unknown::Nothing)
 }
 
 /// An operator whose inputs come in small batches, if it may copy long constants.
@@ -176,9 +204,8 @@ pub(super) fn with_small_inputs(plan: Plan) -> Result<Transformed<Plan>> {
         || plan
             .downcast_ref::<AggregateExec>()
             .is_some_and(|it| it.mode().input_mode() == AggregateInputMode::Raw);
-    // The subqueries have not run yet, so their values may have any size.
-    let at_most = |expr: &Expression| Copies::of(expr, COPIES_BYTES_MAX).while_computed();
-    if !computes || fitting_rows(summed(plan.as_ref(), at_most)) >= BATCH_ROWS {
+    let at_most = |expr: &Expression| Copies::of(expr, Unknown::Subqueries).while_computed();
+    if !computes || summed(plan.as_ref(), at_most) <= UNCUT_BYTES_MAX / BATCH_ROWS {
         return Ok(Transformed::no(plan));
     }
     let operator = plan.clone();

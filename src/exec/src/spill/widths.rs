@@ -1,6 +1,6 @@
 //! Estimates the size of the rows that an operator returns, and of those in a batch.
 
-use super::copied_constants::Copies;
+use super::copied_constants::{Copies, Unknown};
 use super::stand_in::as_planned;
 use crate::expressions::params::Param;
 use crate::operators::fetch_columns::FetchColumnsExec;
@@ -124,7 +124,7 @@ pub(super) fn subquery_bytes(projection: &Plan) -> usize {
 
 /// The bytes to allow for a computed value of varying length.
 fn varying_bytes(ty: &DataType, value: &Expression) -> usize {
-    let copies = Copies::of(value, 0);
+    let copies = Copies::of(value, Unknown::Nothing);
     // A constant list is usually unnested next, so its length says nothing about the rows above.
     generated_bytes(value).max(if ty.is_nested() { copies.while_computed() } else { copies.as_column() })
 }

@@ -66,7 +66,7 @@ fn over_dictionaries(
 
 impl ExprFilter {
     pub(super) fn split_at_fields(&self) -> Option<FieldFilter> {
-        let Narrow { columns, schema, predicate, is_fenced } = &self.of;
+        let Narrow { columns, schema, predicate, is_fenced, may_copy } = &self.of;
         let mut found: Vec<Arc<dyn PhysicalExpr>> = Vec::new();
         let replace = |expr: Arc<dyn PhysicalExpr>| {
             if document_of(&expr).is_none() || !has_literal_keys(&expr) {
@@ -99,6 +99,7 @@ impl ExprFilter {
             schema: Arc::new(Schema::new(all).project(&used).ok()?),
             predicate: renumber(predicate, &used).ok()?,
             is_fenced: *is_fenced,
+            may_copy: *may_copy,
         };
         let fields = found.into_iter().map(|expr| self.field(expr)).collect::<Option<_>>()?;
         Some(FieldFilter { fields, test: Arc::new(ExprFilter::of(test, None)) })

@@ -19,7 +19,7 @@ use crate::scalar::one_row::compared;
 use crate::scan::index_conditions::{self, Constraints};
 use crate::scan::stored_form::in_stored_form;
 use crate::short_circuit::has_fence;
-use crate::spill::copied_constants::rows_at_once;
+use crate::spill::copied_constants::{may_copy, rows_at_once};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::filter_record_batch;
@@ -173,6 +173,8 @@ struct Narrow {
     predicate: Arc<dyn PhysicalExpr>,
     /// Whether some conditions must not see the rows that earlier ones reject.
     is_fenced: bool,
+    /// Whether the predicate may copy a long constant for each row, so that it has to be measured when it is evaluated.
+    may_copy: bool,
 }
 
 impl Narrow {
@@ -188,6 +190,7 @@ impl Narrow {
             columns,
             schema,
             is_fenced: has_fence(predicate),
+            may_copy: may_copy(predicate),
             predicate: renumber(predicate.clone(), &used)?,
         })
     }
@@ -251,7 +254,8 @@ impl ExprFilter {
         cache_key: Option<String>,
     ) -> Arc<ExprFilter> {
         let (columns, schema, is_fenced) = (columns.into(), Arc::new(schema), has_fence(&predicate));
-        let filter = ExprFilter::of(Narrow { columns, schema, predicate, is_fenced }, None);
+        let may_copy = may_copy(&predicate);
+        let filter = ExprFilter::of(Narrow { columns, schema, predicate, is_fenced, may_copy }, None);
         Arc::new(ExprFilter { cache_key: cache_key.into(), ..filter })
     }
 
@@ -343,15 +347,16 @@ impl RowFilter for ExprFilter {
             false => self.of.schema.clone(),
         };
         let batch = batch_of(schema, batch.columns().to_vec(), batch.num_rows())?;
+        let test: Test = if self.of.may_copy { passes_in_pieces } else { passes };
         if !self.in_turn.load(Ordering::Relaxed) {
-            match passes(&self.of.predicate, &batch) {
+            match test(&self.of.predicate, &batch) {
                 Err(_) if split_conjunction(&self.of.predicate).len() > 1 => {
                     self.in_turn.store(true, Ordering::Relaxed);
                 }
                 passes => return passes.map_err(quiver_types::from_datafusion),
             }
         }
-        passes_in_turn(&self.of.predicate, batch).map_err(quiver_types::from_datafusion)
+        passes_in_turn(&self.of.predicate, batch, test).map_err(quiver_types::from_datafusion)
     }
 
     fn may_match(&self, stats: &dyn ColumnStats) -> Vec<bool> {
@@ -428,15 +433,6 @@ pub(crate) fn passes(predicate: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> 
         return Ok(BooleanArray::new(BooleanBuffer::collect_bool(1, |_| passes), None));
     }
     let rows = batch.num_rows();
-    let at_once = rows_at_once(predicate, rows);
-    if at_once < rows {
-        let mut all = Vec::with_capacity(rows);
-        for start in (0..rows).step_by(at_once) {
-            check_interrupts().map_err(quiver_types::to_datafusion)?;
-            all.extend(passes(predicate, &batch.slice(start, at_once.min(rows - start)))?.iter());
-        }
-        return Ok(BooleanArray::from(all));
-    }
     let evaluated = predicate.evaluate(batch)?.into_array(rows)?;
     match evaluated.as_boolean_opt() {
         Some(passes) => Ok(passes.clone()),
@@ -445,15 +441,36 @@ pub(crate) fn passes(predicate: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> 
     }
 }
 
+/// As [`passes`], for a few rows at a time if the predicate copies a long constant for each row.
+fn passes_in_pieces(predicate: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> DfResult<BooleanArray> {
+    let (rows, at_once) = (batch.num_rows(), rows_at_once(predicate));
+    if rows <= at_once {
+        return passes(predicate, batch);
+    }
+    let mut all: Vec<Option<bool>> = Vec::with_capacity(rows);
+    for start in (0..rows).step_by(at_once) {
+        check_interrupts().map_err(quiver_types::to_datafusion)?;
+        all.extend(passes(predicate, &batch.slice(start, at_once.min(rows - start)))?.iter());
+    }
+    Ok(BooleanArray::from(all))
+}
+
+/// Either [`passes`] or [`passes_in_pieces`].
+type Test = fn(&Arc<dyn PhysicalExpr>, &RecordBatch) -> DfResult<BooleanArray>;
+
 /// Which rows of a batch satisfy a predicate, evaluating each conjunct only for the rows that passed the preceding ones.
-fn passes_in_turn(predicate: &Arc<dyn PhysicalExpr>, mut batch: RecordBatch) -> DfResult<BooleanArray> {
+fn passes_in_turn(
+    predicate: &Arc<dyn PhysicalExpr>,
+    mut batch: RecordBatch,
+    test: Test,
+) -> DfResult<BooleanArray> {
     let rows = batch.num_rows();
     let mut left: Vec<usize> = (0..rows).collect();
     for condition in split_conjunction(predicate) {
         if left.is_empty() {
             break;
         }
-        let passes = passes(condition, &batch)?;
+        let passes = test(condition, &batch)?;
         batch = filter_record_batch(&batch, &passes)?;
         let mut at = 0..passes.len();
         left.retain(|_| at.next().is_some_and(|at| passes.is_valid(at) && passes.value(at)));
