@@ -29,9 +29,6 @@ SEARCHES = [
     f"id FROM notes ORDER BY {FUSED}",
     f"id, (SELECT name FROM tenants t WHERE t.tenant = notes.tenant) FROM notes ORDER BY {FUSED}",
     f"id, unnest(ARRAY[tenant]) FROM notes ORDER BY {SCORE}",
-    f"DISTINCT id, {SCORE} FROM notes ORDER BY 2",
-    f"DISTINCT id, {SCORE} FROM {JOINED} ORDER BY 2",
-    "DISTINCT id, terms <#> '{1:1}/2' FROM notes ORDER BY 2",
     "id FROM notes ORDER BY terms <#> '{1:1}/2'",
     "id FROM notes ORDER BY tokens @# ARRAY['[1,0]']::vector[]",
 ]

@@ -64,21 +64,21 @@ impl<'a> Grouped<'a> {
             return Ok(None);
         }
         let (input, groups) = (first.input(), first.group_expr().input_exprs());
-        // Row ids do not pass an aggregate, so the sort above orders equal groups by their values. Each page must give it the same
-        // groups, including those of the rows without a rank.
-        let goal = Goal { wanted: goal.wanted.with_all_ties(), ..goal };
-        let grouped = |key| Grouped { stages, input, key, goal, keeps_rows: false };
+        let grouped = |key, goal| Grouped { stages, input, key, goal, keeps_rows: false };
         if collect_columns(key).iter().all(|it| it.index() < groups.len()) {
             let below = substitute(key.clone(), first.group_expr().expr())?;
             if are_unique(&groups, &below, input)? {
-                return Ok(Some(grouped(below)));
+                return Ok(Some(grouped(below, goal)));
             }
             // All rows of a group have the same distance if that is one of the group's keys.
             let is_distance = NearestOrder::of(key, goal.options.descending).is_none();
-            return Ok((is_distance && deciding_order(first).is_some()).then(|| grouped(below)));
+            return Ok(deciding_order(first).filter(|_| is_distance).map(|order| match order.is_empty() {
+                true => grouped(below, goal),
+                false => grouped(below, Goal { wanted: goal.wanted.with_all_ties(), ..goal }),
+            }));
         }
         let Some((order, best_row)) = deciding_order(first).zip(best_row(first)) else { return Ok(None) };
-        grouped(substitute(key.clone(), &best_row)?).ordered_by(&order, &groups)
+        grouped(substitute(key.clone(), &best_row)?, goal).ordered_by(&order, &groups)
     }
 
     /// Checks that `order` puts the nearest rows of each group first. `groups` are the keys that the rows of a group share.
