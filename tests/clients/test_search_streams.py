@@ -554,3 +554,11 @@ def test_a_generous_limit_costs_only_the_rows_within_the_bound(db):
 def test_a_constant_chooses_the_distance(db):
     key = f"CASE 'l2' WHEN 'none' THEN id WHEN 'l2' THEN {near(0)} END"
     assert "index=near" in plan(db, f"SELECT id FROM chunks ORDER BY {key} LIMIT 5")
+
+
+def test_a_grouped_search_recognises_the_query_vector_of_a_volatile_function(db):
+    db.execute(f"CREATE FUNCTION asked() RETURNS vector LANGUAGE plpgsql AS $$ BEGIN RETURN '{[0] * DIM}'; END $$")
+    best = "min(v <-> (SELECT asked()))"
+    sql = f"SELECT doc, 1 - {best} FROM chunks GROUP BY doc ORDER BY {best} LIMIT 5"
+    assert "index=near" in plan(db, f"VERBOSE {sql}")
+    assert len(ids(db, sql)) == 5

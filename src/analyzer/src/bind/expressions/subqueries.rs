@@ -116,7 +116,16 @@ impl Analyzer<'_> {
         // In a search, so does any other value, because a cast or a model may turn it into the query vector.
         let is_vector = SqlType::of_field(plan.schema().field(0)).is_some_and(|ty| is_vector_like(ty.leaf()));
         let has_call = self.binder.reads.calls.lock().len() > calls;
-        let may_shape_search = matches!(self.scope.clause, Clause::Where | Clause::Join | Clause::OrderBy);
+        let may_shape_search = matches!(
+            self.scope.clause,
+            Clause::Where
+                | Clause::Join
+                | Clause::GroupBy
+                | Clause::OrderBy
+                | Clause::DistinctOn
+                | Clause::AggregateArgument
+                | Clause::WindowArgument
+        );
         if has_call && may_shape_search && (is_vector || self.may_search()) {
             return Ok(subquery_forms::value(plan));
         }
