@@ -63,5 +63,5 @@ def test_an_idle_follower_waits_before_it_downloads_a_new_segment(tmp_path: path
         requests = [it for it in bucket.requests if it.key.endswith(".parquet")]
         uploaded = max(it.ended for it in requests if it.kind == "PUT")
         assert min(it.began for it in requests if it.kind == "GET") >= uploaded + 2
-        total = cluster.connect_follower(FOLLOWER).execute("SELECT sum(vector_dims(v)) FROM t").fetchone()
+        total = cluster.connect_follower(FOLLOWER).execute("SELECT sum(cardinality(v::real[])) FROM t").fetchone()
         assert total == (ROWS * DIM,)
