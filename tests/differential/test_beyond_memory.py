@@ -131,6 +131,10 @@ STATEMENTS = {
         """SELECT count(*), count(a.id), count(b.id) FROM event a
         FULL JOIN event b ON b.owner = a.id AND a.body < b.body"""
     ],
+    "join of series of unknown length": [
+        f"""SELECT count(*), count(a), count(b) FROM generate_series(1, (SELECT {EVENTS * 12})) a
+        FULL JOIN (SELECT b FROM (VALUES (9), ({EVENTS * 12})) v (n), generate_series(5, n + 2) b) s ON a = b"""
+    ],
     "join with one frequent key": [
         """SELECT count(*), max(a.body || b.body) FROM event a
         JOIN event b ON CASE WHEN a.id % 2 = 0 THEN 0 ELSE a.id END = b.id + 0"""
@@ -202,6 +206,7 @@ STATEMENTS = {
 # Only a long run has these. Each takes long, or another entry covers its operator.
 VARIANTS = {
     "join without keys",
+    "join of series of unknown length",
     "several distinct counts",
     "one batch of wide rows",
     "ranks by a long key",
