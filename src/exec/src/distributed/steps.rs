@@ -3,7 +3,7 @@
 
 use crate::expressions::columns::ScanColumn;
 use crate::joins::index_join::IndexJoinExec;
-use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role};
+use crate::plan_nodes::{Expression, Plan, Role, has_expression, is_transparent, role};
 use crate::scan::CollectionScanExec;
 use crate::windows::{is_reversed, own_aggregate, own_function};
 use crate::workarounds::one_group_aggregates::over_raw_rows;
@@ -15,8 +15,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlanProperties, InputOrderMode, WindowExpr};
 use quiver_cluster::ScanShare;
-use quiver_functions::has_filter;
-use quiver_functions::{for_one_group, is_collected};
+use quiver_functions::{Series, for_one_group, has_filter, is_collected};
 use std::sync::Arc;
 
 /// A part of a plan that runs on query nodes.
@@ -133,9 +132,11 @@ pub(super) fn working(mut plan: &Plan) -> &Plan {
     plan
 }
 
-/// Whether the top operator treats each row by itself.
+/// Whether the top operator treats each row by itself. A series stays on the gateway, where its unnest takes it in pieces.
 pub(super) fn is_rowwise(plan: &Plan) -> bool {
-    matches!(role(plan), Role::Projects | Role::Filters) && plan.fetch().is_none()
+    matches!(role(plan), Role::Projects | Role::Filters)
+        && plan.fetch().is_none()
+        && !has_expression(plan, Series::is_call)
 }
 
 /// Whether a scan is expected to read many rows, and only their stored columns. Rows without columns are counted, not read.
