@@ -12,6 +12,12 @@ PREPARE first_two (bigint) AS SELECT generate_series(1, $1) LIMIT 2;
 EXECUTE first_two(3);
 EXECUTE first_two(3);
 EXECUTE first_two(9000000000);
+-- A series that never ends, or that overflows much later, has its first rows.
+SELECT generate_series(timestamp '-infinity', timestamp '2020-01-01', interval '1 day') LIMIT 2;
+PREPARE first_day (interval) AS SELECT generate_series(timestamp '2020-01-01', timestamp 'infinity', $1) LIMIT 1;
+EXECUTE first_day('2 years');
+EXECUTE first_day('2 years');
+EXECUTE first_day('2 years');
 DELETE FROM t WHERE id = 1;
 -- The pieces of a row continue each other, also in the lists and the numbers beside the series.
 SELECT id, count(*), sum(g), max(g) FROM t, generate_series(1, n) g GROUP BY id ORDER BY id;

@@ -196,9 +196,6 @@ def function(name: str, types: list[str], topic: str, seed: int, variadic: bool)
             small = random.Random(f"{topic} {position}")
             # Counts and positions are small numbers; a string of two billion spaces is no test.
             them = [constant(ty, small.choice(SMALL[ty])) if i and ty in SMALL else it for i, (it, ty) in enumerate(zip(them, types))]
-        if name == "generate_series" and "numeric" in types:
-            # Quiver makes a series in a select list whole, LIMIT or not: long ones take long here.
-            them = [constant(ty, ("1.5", "10", "0.75")[i]) for i, ty in enumerate(types)]
         if variadic:
             them[-1] = "VARIADIC " + them[-1]
         source = source if all(f"t{i}." in "".join(them) or f" t{i}" not in source for i in range(len(types))) else used(source, them)

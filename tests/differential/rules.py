@@ -167,7 +167,6 @@ RULES: list[Rule] = [
     Rule("different values of char without a length: no blanks at the end", blanks_of_different),
     Rule("arrays of more than one dimension", refused("", "0A000", "a multidimensional array in place of")),
     Rule("DISTINCT in sums of intervals", refused("DISTINCT", "0A000", "an aggregate of different values of intervals")),
-    Rule("generate_series: 50,000,000 items in a select list", refused("generate_series", "54000")),
     Rule("normalize, to_ascii", refused(r"\b(is_normalized|to_ascii)\(", "0A000")),
     Rule("functions for PostgreSQL's own use", refused(r"\binterval_avg\(", "0A000")),
     Rule("DISTINCT in an aggregate of two arguments", refused(r"\w+\(DISTINCT \w+, ", "0A000", "DISTINCT ")),

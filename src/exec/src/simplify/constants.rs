@@ -64,8 +64,8 @@ fn is_long_series(expr: &Expr, props: &ExecutionProps) -> Result<bool> {
     }
     let (call, row) = with_one_row(expr, props)?;
     let Some(mut series) = Series::of(&call, &row)? else { return Ok(false) };
-    series.advance(0, Series::SHORT_BYTES / series.item_bytes()).map_err(to_datafusion)?;
-    Ok(series.has_more(0))
+    let count_max = Series::SHORT_BYTES / series.item_bytes();
+    Ok(series.finish(0, count_max).map_err(to_datafusion)?.is_none())
 }
 
 /// The physical form of an expression that reads no column, and a row over which to evaluate it.

@@ -123,15 +123,31 @@ impl Series {
         match &mut self.rows {
             Rows::Integers(it) => it.advance(row, count_max, |at, step| Ok(at.checked_add(*step))),
             Rows::Numerics(it) => it.advance(row, count_max, |at, step| Ok(Some(at.plus(step)))),
-            Rows::Times(it) => {
-                it.advance(row, count_max, |at, (step, zone)| match later(*at, *step, *zone) {
-                    // A step from infinity gives infinity, so the series would never end.
-                    Some(following) if following == *at => Err(too_long()),
-                    Some(following) => Ok(Some(following)),
-                    None => Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range")),
-                })
-            }
+            // A step from infinity gives infinity, so such a series never ends, as in PostgreSQL.
+            Rows::Times(it) => it.advance(row, count_max, |at, (step, zone)| {
+                let out_of_range = || Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range");
+                later(*at, *step, *zone).map(Some).ok_or_else(out_of_range)
+            }),
         }
+    }
+
+    /// Generates the remaining items of a row, and returns their number. Returns `None` if there are more than `count_max`.
+    pub fn finish(&mut self, row: usize, count_max: usize) -> Result<Option<usize>> {
+        // Steps by the calendar vary, so only the length of a series of numbers is known without generating it.
+        let is_longer = match &self.rows {
+            Rows::Integers(it) if let Some(rest) = &it.rests[row] => {
+                (i128::from(rest.stop) - i128::from(rest.next)) / i128::from(rest.step) >= count_max as i128
+            }
+            Rows::Numerics(it) if let Some(rest) = &it.rests[row] => {
+                rest.stop.minus(&rest.next).whole_quotient(&rest.step)? >= Numeric::from(count_max as i64)
+            }
+            _ => false,
+        };
+        if is_longer {
+            return Ok(None);
+        }
+        let count = self.advance(row, count_max)?;
+        Ok((!self.has_more(row)).then_some(count))
     }
 
     /// Whether a row has items that have not been generated.
@@ -160,10 +176,7 @@ impl Series {
     fn into_lists(mut self, rows: usize) -> Result<ArrayRef> {
         let (mut counts, mut room) = (Vec::with_capacity(rows), WHOLE_BYTES_MAX / self.item_bytes);
         for row in 0..rows {
-            let count = self.advance(row, room)?;
-            if self.has_more(row) {
-                return Err(too_long());
-            }
+            let count = self.finish(row, room)?.ok_or_else(too_long)?;
             counts.push(count);
             room -= count;
         }

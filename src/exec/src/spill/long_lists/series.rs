@@ -4,6 +4,7 @@
 use super::{length, list_columns, output_bytes_max};
 use crate::expressions::columns::{Output, outputs_of, substitute};
 use crate::plan_nodes::{Expression, Plan, SMALL_BATCHES};
+use crate::spill::copied_constants::copies_too_much;
 use crate::spill::stand_in::{Partition, StandInExec};
 use arrow::array::{ArrayRef, AsArray, Int64Array, ListArray, UInt32Array};
 use arrow::buffer::OffsetBuffer;
@@ -28,6 +29,8 @@ pub(crate) struct SeriesColumns {
     /// The positions of the columns that are unnested.
     lists: Vec<usize>,
     schema: SchemaRef,
+    /// The operators that would otherwise compute the columns.
+    replaced: Vec<Plan>,
 }
 
 impl SeriesColumns {
@@ -41,9 +44,11 @@ impl SeriesColumns {
             return None;
         }
         let (lists, schema) = (list_columns(unnest)?, unnest.input().schema());
-        let mut columns = SeriesColumns { outputs: outputs_of(projection), lists, schema };
+        let replaced = vec![unnest.input().clone()];
+        let mut columns = SeriesColumns { outputs: outputs_of(projection), lists, schema, replaced };
         // A series whose items are also numbered is computed one projection further down.
         while !columns.lists.iter().any(|at| Series::is_call(&columns.outputs[*at].0)) {
+            columns.replaced.push(projection.input().clone());
             projection = projection_at(projection.input())?;
             columns.outputs = columns.merged_with(&outputs_of(projection))?;
         }
@@ -72,11 +77,14 @@ impl SeriesColumns {
         self.outputs.iter().map(merged).collect()
     }
 
-    /// The columns for a batch, or `None` if its series are not short.
+    /// The columns for a batch, or `None` if they are too large to be made at once.
     pub(crate) fn if_short(&self, batch: &RecordBatch) -> Result<Option<RecordBatch>> {
+        if self.replaced.iter().any(|it| copies_too_much(it.as_ref(), batch.num_rows())) {
+            return Ok(None);
+        }
         let mut pieces = self.pieces(batch, Series::SHORT_BYTES, usize::MAX)?;
-        let first = pieces.piece()?;
-        Ok((pieces.row == pieces.rows).then_some(first))
+        // An error is left to the stream, which may end before the item that overflows.
+        Ok(pieces.piece().ok().filter(|_| pieces.row == pieces.rows))
     }
 
     /// The columns for a batch, in pieces in which each series has at most so many bytes and items.
