@@ -113,6 +113,13 @@ def in_pipeline(db: psycopg.Connection) -> None:
     db.cursor().executemany(statement, batches[4:])
 
 
+def pass_notes_on(db: psycopg.Connection) -> int:
+    """Gives each row the note of the row before it, so the first new row takes a key that an updated row gives up."""
+    rows = ",".join(["(%s, %s, %s)"] * ROWS)
+    values = [value for id in range(ROWS) for value in (id, str(id - 1), TEXTS[id])]
+    return db.execute(f"INSERT INTO t VALUES {rows} {UPSERT}, note = excluded.note", values).rowcount
+
+
 def as_tenant(db: psycopg.Connection, write: Callable) -> object:
     db.execute("SET ROLE pg_read_all_data")
     return write(db)
@@ -195,6 +202,11 @@ WRITES: dict[str, tuple[str, Callable, bool]] = {
     "upsert that fails a check": (
         f"{FILLED}; ALTER TABLE t ADD CHECK (note <> 'x')",
         lambda db: insert(db, ALL, f"{UPSERT}, note = 'x'"),
+        True,
+    ),
+    "upsert that frees a key": (
+        f"{FILLED}; UPDATE t SET note = id; CREATE UNIQUE INDEX ON t (note)",
+        pass_notes_on,
         True,
     ),
     "do nothing": (FILLED, lambda db: insert(db, ALL, "ON CONFLICT DO NOTHING"), True),

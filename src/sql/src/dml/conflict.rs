@@ -248,11 +248,7 @@ impl BoundConflict {
         };
         let may_free_keys = self.update.as_ref().is_some_and(|it| it.sets_key) && batch.num_rows() > 1;
         let outcome = match outcome {
-            Err(error)
-                if may_free_keys
-                    && error.state() == SqlState::UNIQUE_VIOLATION
-                    && ctx.txn.parcel().is_none() =>
-            {
+            Err(error) if may_free_keys && error.state() == SqlState::UNIQUE_VIOLATION => {
                 return Box::pin(self.write_in_halves(ctx, run, target, batch, written)).await;
             }
             Err(error) if error.state() == SqlState::UNIQUE_VIOLATION => {
