@@ -135,6 +135,13 @@ STATEMENTS = {
         f"""SELECT count(*), count(a), count(b) FROM generate_series(1, (SELECT {EVENTS * 12})) a
         FULL JOIN (SELECT b FROM (VALUES (9), ({EVENTS * 12})) v (n), generate_series(5, n + 2) b) s ON a = b"""
     ],
+    "join of the items of a few arrays": [
+        "CREATE TABLE list (first int, items int[])",
+        f"""INSERT INTO list SELECT n, ARRAY(SELECT generate_series(n, n + 9999))
+        FROM generate_series(0, {EVENTS * 12}, 10000) n""",
+        """SELECT count(*), count(a), count(b) FROM (SELECT unnest(items) + 5 a FROM list) l
+        FULL JOIN (SELECT b FROM list, unnest(items) b) r ON a = b""",
+    ],
     "join with one frequent key": [
         """SELECT count(*), max(a.body || b.body) FROM event a
         JOIN event b ON CASE WHEN a.id % 2 = 0 THEN 0 ELSE a.id END = b.id + 0"""
@@ -207,6 +214,7 @@ STATEMENTS = {
 VARIANTS = {
     "join without keys",
     "join of series of unknown length",
+    "join of the items of a few arrays",
     "several distinct counts",
     "one batch of wide rows",
     "ranks by a long key",

@@ -143,8 +143,7 @@ impl LateralApplyExec {
         };
         let outer = 0..self.outer.schema().fields().len();
         let unread: Vec<usize> = outer.filter(|at| !is_needed[*at] && is_long(*at)).collect();
-        let repeats = matches!(self.gives, Gives::Rows | Gives::RowsOrNulls)
-            || self.outer.exists(|below| Ok(below.is::<Self>())).unwrap_or(false);
+        let repeats = self.is_join() || self.outer.exists(|below| Ok(below.is::<Self>())).unwrap_or(false);
         if unread.is_empty() || !repeats {
             return None;
         }
@@ -174,6 +173,16 @@ impl LateralApplyExec {
     /// The query that runs for each outer row.
     pub(crate) fn inner(&self) -> &LogicalPlan {
         self.inner.for_one()
+    }
+
+    /// The values of an outer row that the inner query reads.
+    pub(crate) fn outer_values(&self) -> &[Arc<dyn PhysicalExpr>] {
+        &self.bindings
+    }
+
+    /// Whether an outer row is repeated for each of its inner rows.
+    pub(crate) fn is_join(&self) -> bool {
+        matches!(self.gives, Gives::Rows | Gives::RowsOrNulls)
     }
 
     /// Begins the runs of the inner query for one execution.

@@ -7,6 +7,7 @@
 //! | `collected_values.rs` | finds the joins that copy the results of collecting aggregates |
 //! | `computed_keys.rs` | computes the keys of a sort with a limit only once |
 //! | `copied_constants.rs` | keeps the batches of expressions that copy a long constant small |
+//! | `expansions.rs` | estimates the rows of unnests and lateral joins |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `first_match.rs` | ends the nested loop of EXISTS at the first match of each row |
 //! | `first_partner.rs` | does the same for a hash join with a further condition |
@@ -27,6 +28,7 @@ mod aggregate;
 pub(crate) mod collected_values;
 mod computed_keys;
 pub(crate) mod copied_constants;
+mod expansions;
 pub(crate) mod files;
 mod first_match;
 pub(crate) mod first_partner;
