@@ -97,6 +97,10 @@ LENGTHENING = {
     "update trigger": (FILL.format("UPDATE"), "UPDATE t SET n = 1"),
     "key on an expression": (FILL.format("UPDATE") + "; CREATE UNIQUE INDEX ON t ((-id))", "UPDATE t SET n = 1"),
     "insert trigger": (FILL.format("INSERT"), f"INSERT INTO t (id) {NEW_ROWS}"),
+    "trigger on values": (
+        FILL.format("INSERT"),
+        "INSERT INTO t (id) VALUES " + ", ".join(f"({n})" for n in range(4001, 8001)),
+    ),
     "default": (DEFAULT, f"INSERT INTO t (id) {NEW_ROWS}"),
     "generated": (GENERATED, "UPDATE t SET n = 1250"),
     "merge": (
@@ -115,6 +119,17 @@ def test_a_statement_writes_far_more_than_it_reads(db, name):
     db.execute(setup)
     assert db.execute(statement).rowcount == 4000
     assert db.execute("SELECT sum(octet_length(pad)) FROM t").fetchone() == (4000 * 40_000,)
+
+
+@pytest.mark.slow
+def test_a_trigger_returns_long_rows_after_short_ones(db):
+    db.execute("""CREATE TABLE t (id int PRIMARY KEY, pad text);
+        CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql
+            AS $$ BEGIN IF NEW.id > 800 THEN NEW.pad := repeat('x', 200000); END IF; RETURN NEW; END $$;
+        CREATE TRIGGER fill BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fill()""")
+    assert db.execute("INSERT INTO t SELECT generate_series(1, 1300)").rowcount == 1300
+    assert db.execute("INSERT INTO t SELECT generate_series(801, 1310) ON CONFLICT DO NOTHING").rowcount == 10
+    assert db.execute("SELECT count(*), sum(octet_length(pad)) FROM t").fetchone() == (1310, 510 * 200_000)
 
 
 @pytest.mark.slow

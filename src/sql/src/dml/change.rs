@@ -289,7 +289,7 @@ pub(crate) async fn run_change(
             let visible =
                 change.visible_rows(&rows_at(&batch, &written)?, columns, returning.input.fields().len())?;
             let rows = Box::pin(returning.evaluate(ctx, Run { binder, params, types }, &visible)).await?;
-            pieces.size.note_returned(batch_bytes(&rows));
+            pieces.size.note_unstored(batch_bytes(&rows));
             returned.push(rows)?;
         }
     }

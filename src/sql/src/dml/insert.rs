@@ -468,9 +468,16 @@ pub(crate) async fn run_insert(
         || !is_one_row && has_trigger_that_reads_sequences(&ctx.txn.database(), &insert.table);
     match &insert.source {
         Source::Values(rows) => {
+            // The values show the size of their rows, unless a trigger changes them.
+            let is_measured = !is_one_row
+                && triggers::BeforeRows::of(ctx, &insert.table, TriggerEvent::Insert, &[]).is_some();
+            let mut size = is_measured.then(|| PieceSize::new(ctx, false));
             for rows in rows.chunks(if is_row_by_row { 1 } else { VALUES_BATCH_ROWS }) {
                 let batch = values_batch(&writer, &ctx.lend(), rows).await?;
-                writer.write(ctx, batch).await?;
+                match &mut size {
+                    Some(size) => Box::pin(writer.write_in_pieces(ctx, &batch, size)).await?,
+                    None => writer.write(ctx, batch).await?,
+                }
             }
         }
         Source::Query(query) => {
@@ -492,10 +499,8 @@ pub(crate) async fn run_insert(
                     if let Some(completer) = &completer {
                         rows = Box::pin(completer.completed(ctx, &rows)).await?;
                     }
-                    let (rows, returned) =
-                        (query_batch(&writer, &ctx.lend(), &rows).await?, writer.returned_bytes());
-                    writer.write(ctx, rows).await?;
-                    size.note_returned(writer.returned_bytes() - returned);
+                    let rows = query_batch(&writer, &ctx.lend(), &rows).await?;
+                    Box::pin(writer.write_measured(ctx, rows, &mut size)).await?;
                 }
             }
         }

@@ -6,7 +6,7 @@ use crate::dml::conflict::{BoundConflict, Upserted, Written};
 use crate::dml::evaluate::Run;
 use crate::dml::find::place_columns;
 use crate::dml::partitions::{Router, StoredRows, rows_at};
-use crate::dml::write::piece_size::{UNSEEN_ROW_BYTES, rows_in_piece};
+use crate::dml::write::piece_size::{PieceSize, UNSEEN_ROW_BYTES, rows_in_piece};
 use crate::outcome::Outcome;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use quiver_analyzer::context::StatementContext;
@@ -24,6 +24,8 @@ pub(super) struct Writer<'a> {
     returned: Option<RowStore>,
     written: Written,
     rows: usize,
+    /// The bytes of the completed rows that were not stored, because they had a conflict or belong to a view.
+    unstored_bytes: usize,
     /// The bytes of the rows that an upsert has updated so far.
     updated_bytes: usize,
     /// Whether they were enough to begin an import, as a large UPDATE does.
@@ -41,6 +43,7 @@ impl<'a> Writer<'a> {
             returned: insert.returning.as_ref().map(|_| ctx.row_store("rows of RETURNING")),
             written: Written::default(),
             rows: 0,
+            unstored_bytes: 0,
             updated_bytes: 0,
             is_import: false,
             stored_row_bytes: if updates { UNSEEN_ROW_BYTES } else { 0 },
@@ -70,9 +73,38 @@ impl<'a> Writer<'a> {
         rows_in_piece(ctx, (batch_bytes(batch) / batch.num_rows()).max(self.stored_row_bytes))
     }
 
-    /// The bytes of the rows that RETURNING has made so far.
-    pub(super) fn returned_bytes(&self) -> usize {
-        self.returned.as_ref().map_or(0, RowStore::bytes)
+    /// Writes rows in the pieces that `size` chooses.
+    pub(super) async fn write_in_pieces(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        batch: &RecordBatch,
+        size: &mut PieceSize,
+    ) -> Result<()> {
+        let mut first = 0;
+        while first < batch.num_rows() {
+            let rows = batch.slice(first, size.next(ctx, batch.num_rows() - first));
+            first += rows.num_rows();
+            self.write_measured(ctx, rows, size).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes a piece that `size` has chosen, and tells it what the piece has produced besides stored rows.
+    pub(super) async fn write_measured(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        rows: RecordBatch,
+        size: &mut PieceSize,
+    ) -> Result<()> {
+        let before = self.other_bytes();
+        self.write(ctx, rows).await?;
+        size.note_unstored(self.other_bytes() - before);
+        Ok(())
+    }
+
+    /// The bytes of the rows that the statement has produced so far without storing them.
+    fn other_bytes(&self) -> usize {
+        self.unstored_bytes + self.returned.as_ref().map_or(0, RowStore::bytes)
     }
 
     /// Notes the size of the rows that an upsert has updated.
@@ -95,12 +127,24 @@ impl<'a> Writer<'a> {
             batch,
             &events[..=usize::from(conflict.as_ref().and_then(BoundConflict::kept_columns).is_some())],
         ) {
-            let rows = destination
+            let mut rows = destination
                 .admitted(ctx, checks, self.run.binder, rows, conflict.as_ref().map(BoundConflict::arbiters))
                 .await?;
+            let may_be_unstored = conflict.is_some() || table.is_view();
+            let expected_bytes = ctx.txn.added_bytes() + if may_be_unstored { batch_bytes(&rows) } else { 0 };
+            // The triggers may have returned far longer rows than expected. These lie in a mapped file, and must not be buffered at once.
+            loop {
+                let piece = self.piece_rows(ctx, &rows);
+                if piece >= rows.num_rows() {
+                    break;
+                }
+                Box::pin(self.write_admitted(ctx, destination, rows.slice(0, piece))).await?;
+                rows = rows.slice(piece, rows.num_rows() - piece);
+            }
             if rows.num_rows() > 0 {
                 self.write_admitted(ctx, destination, rows).await?;
             }
+            self.unstored_bytes += expected_bytes.saturating_sub(ctx.txn.added_bytes());
         }
         Ok(())
     }

@@ -31,8 +31,8 @@ pub(crate) struct Measurement {
     row_bytes: usize,
     /// The rows of the previous piece, and the bytes that had been produced before it.
     previous: Option<(usize, usize)>,
-    /// The bytes that RETURNING has produced.
-    returned_bytes: usize,
+    /// The bytes of the produced rows that the transaction does not count, such as those of RETURNING.
+    unstored_bytes: usize,
 }
 
 impl PieceSize {
@@ -44,7 +44,7 @@ impl PieceSize {
             None => PieceSize::Measured(Measurement {
                 row_bytes: UNSEEN_ROW_BYTES,
                 previous: None,
-                returned_bytes: 0,
+                unstored_bytes: 0,
             }),
         }
     }
@@ -56,7 +56,7 @@ impl PieceSize {
             PieceSize::OneRow => return remaining.min(1),
             PieceSize::Measured(measured) => measured,
         };
-        let produced = ctx.txn.added_bytes() + measured.returned_bytes;
+        let produced = ctx.txn.added_bytes() + measured.unstored_bytes;
         if let Some((rows, before)) = measured.previous
             && let Some(row_bytes) = (produced - before).checked_div(rows)
         {
@@ -67,10 +67,10 @@ impl PieceSize {
         rows
     }
 
-    /// Notes the size of the rows that RETURNING has made of the current piece.
-    pub(in crate::dml) fn note_returned(&mut self, bytes: usize) {
+    /// Notes the size of the rows that the current piece has produced without storing them.
+    pub(in crate::dml) fn note_unstored(&mut self, bytes: usize) {
         if let PieceSize::Measured(measured) = self {
-            measured.returned_bytes += bytes;
+            measured.unstored_bytes += bytes;
         }
     }
 }
