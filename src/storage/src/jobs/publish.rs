@@ -87,9 +87,12 @@ impl Publish {
         matches!(self.change, Change::Flush { .. })
     }
 
-    /// Whether the publish adds segments to a transaction.
-    pub fn is_spill(&self) -> bool {
-        matches!(self.change, Change::Spill { .. })
+    /// The transaction to which a spill or an upload adds segments. Other publishes have none.
+    pub fn txn(&self) -> Option<TxnId> {
+        match self.change {
+            Change::Spill { txn, .. } => Some(txn),
+            _ => None,
+        }
     }
 
     /// Whether the publish adds segments to a transaction that has not spilled, and replaces none of its staged rows. Such a
