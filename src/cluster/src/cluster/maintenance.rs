@@ -109,6 +109,8 @@ pub(crate) struct Scheduler {
     flush_thread: Arc<Semaphore>,
     /// Allows one garbage collection at a time.
     sweeping: Arc<Semaphore>,
+    /// Held while shards are dropped and their objects are deleted. Further orphans stay on the agenda meanwhile.
+    dropping: Arc<Semaphore>,
     thread_count: usize,
     wake: Notify,
     /// The number of jobs that have ended.
@@ -156,6 +158,7 @@ impl Scheduler {
             build_memory: BuildMemory::default(),
             flush_thread: Arc::new(Semaphore::new(1)),
             sweeping: Arc::new(Semaphore::new(1)),
+            dropping: Arc::new(Semaphore::new(1)),
             thread_count,
             wake: Notify::new(),
             ended: watch::Sender::new(0),
@@ -215,6 +218,7 @@ impl Scheduler {
             job.control.cancel.store(true, Ordering::Release);
         }
         self.expiry.finish().await;
+        drop(self.dropping.acquire().await);
         let mut ended = self.ended.subscribe();
         while !self.state.lock().running.is_empty() {
             if ended.changed().await.is_err() {

@@ -49,6 +49,41 @@ async fn shards_of_dropped_tables_go_once_nobody_reads_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn flushes_do_not_wait_for_the_objects_of_a_dropped_table_to_be_deleted() {
+    let node = Node::with(|config| config.storage.memtable_bytes_max = 2_000).await;
+    let (dropped, written) = (node.table("dropped").await, node.table("written").await);
+    node.insert(&dropped, &[(1, "a")]).await.unwrap();
+    node.cluster.maintenance().compact(node.database(), dropped.id, false).await.unwrap();
+    let (group, shard) = node.cluster.replica.locate(dropped.shards[0]).unwrap();
+    let file = node.dir.path().join("objects").join(&shard.objects()[0].path);
+    // The deletion waits for this job, of which the scheduler knows nothing, as it would for a slow store.
+    let (started, has_started) = tokio::sync::oneshot::channel();
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let (job, oldest) = (shard.compact_job().unwrap(), group.last_commit());
+    let stalled = tokio::task::spawn_blocking(move || {
+        shard.run_job_elsewhere(&job, oldest, &Default::default(), false, |_| {
+            started.send(()).unwrap();
+            released.recv().unwrap_err();
+            Err(quiver_base::Error::internal("released"))
+        })
+    });
+    has_started.await.unwrap();
+    let mut txn = node.begin().await;
+    txn.edit(vec![CatalogEdit::DropTable(node.database(), dropped.id)]).await.unwrap();
+    txn.commit().await.unwrap();
+    eventually("the shard is dropped", || group.shard(dropped.shards[0]).is_none()).await;
+    let words = "words ".repeat(1_000);
+    node.insert(&written, &[(1, &words)]).await.unwrap();
+    eventually("the other table is flushed", || {
+        node.cluster.statistics().table_stats(&written).shards[0].segments > 0
+    })
+    .await;
+    drop(release);
+    stalled.await.unwrap().unwrap_err();
+    eventually("the objects are deleted", || !file.exists()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_memory_makes_writers_wait_for_flushes_not_fail() {
     let node = Node::with(|config| config.memory = MemoryBudget::new(4 << 20)).await;
     let table = node.table("t").await;

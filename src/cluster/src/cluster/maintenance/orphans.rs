@@ -7,9 +7,10 @@ use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::proposer::Stamp;
+use crate::replica::Located;
 use crate::requests::{Outcome, is_outcome_unknown};
 use bytes::Bytes;
-use quiver_base::{Error, Result, ShardId, TxnId};
+use quiver_base::{ShardId, TxnId};
 use quiver_storage::Shard;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -20,57 +21,75 @@ use std::time::{Duration, Instant};
 const SWEEP_AGAIN: Duration = Duration::from_secs(60);
 
 impl Scheduler {
-    /// Drops those of the `unowned` shards that are orphans and whose last readers have gone.
-    pub(super) async fn drop_orphans(
+    /// Drops those of the `unowned` shards that are orphans and whose last readers have gone. Their objects are deleted in the
+    /// background, because each shard takes several requests to the store, and no flush starts until the round has ended.
+    pub(super) async fn drop_orphans(self: &Arc<Self>, cluster: &Cluster, unowned: Vec<Located>) {
+        let Ok(turn) = self.dropping.clone().try_acquire_owned() else { return };
+        let mut dropped = Vec::new();
+        for group in cluster.replica.data.values() {
+            let own = unowned.iter().filter(|(of, _)| of.id == group.id).map(|(_, shard)| shard.clone());
+            let own: Vec<Arc<Shard>> = own.collect();
+            dropped.extend(self.drop_from_group(cluster, group, own).await);
+        }
+        if dropped.is_empty() {
+            return;
+        }
+        let scheduler = self.clone();
+        drop(tokio::task::spawn_blocking(move || {
+            for shard in dropped {
+                if let Err(error) = shard.destroy() {
+                    tracing::warn!(
+                        %error, shard = %shard.id(),
+                        "garbage collection: could not delete the objects of a dropped shard; \
+                         they take up disk space but do not affect queries"
+                    );
+                    scheduler.sweep_later();
+                }
+            }
+            drop(turn);
+        }));
+    }
+
+    /// Removes the orphans without readers from a group, and returns them.
+    async fn drop_from_group(
         &self,
         cluster: &Cluster,
         group: &Arc<DataGroup>,
         unowned: Vec<Arc<Shard>>,
-    ) {
+    ) -> Vec<Arc<Shard>> {
         // A shard that is an orphan to this leader may be in use under the next one.
-        let Ok(term) = group.leader_term() else { return };
+        let Ok(term) = group.leader_term() else { return Vec::new() };
         reserve_abandoned_ids(cluster, group, &unowned).await;
         let orphans = self.ripe_orphans(cluster, group, unowned);
         if orphans.is_empty() {
-            return;
+            return orphans;
         }
         let blobs = orphans.iter().map(|shard| (shard.id().0, Bytes::new())).collect();
         let command = Command { blobs, ..Command::new(Kind::DropShards, TxnId(0)) };
         match cluster.log.propose_data(group, &command, Stamp::checked_in(term)).await {
-            Ok(Outcome::Done) => {}
-            Ok(outcome) => {
-                return tracing::warn!(
-                    ?outcome,
-                    "garbage collection: could not remove the shards of dropped tables; retrying later"
-                );
+            Ok(Outcome::Done) => {
+                for shard in &orphans {
+                    self.state.lock().orphans.remove(&shard.id());
+                    cluster.ids.forget_rows(shard.id());
+                }
+                return orphans;
             }
+            Ok(outcome) => tracing::warn!(
+                ?outcome,
+                "garbage collection: could not remove the shards of dropped tables; retrying later"
+            ),
             Err(error) => {
                 // The entry may still be applied, and nothing else would then delete the shards' objects.
                 if is_outcome_unknown(&error) {
                     self.sweep_later();
                 }
-                return tracing::warn!(
+                tracing::warn!(
                     %error,
                     "garbage collection: could not remove the shards of dropped tables; retrying later"
                 );
             }
         }
-        for shard in orphans {
-            self.state.lock().orphans.remove(&shard.id());
-            cluster.ids.forget_rows(shard.id());
-            let id = shard.id();
-            let destroyed = tokio::task::spawn_blocking(move || shard.destroy()).await;
-            let destroyed: Result<()> = destroyed
-                .unwrap_or_else(|panic| Err(Error::internal(format!("a storage task failed: {panic}"))));
-            if let Err(error) = destroyed {
-                tracing::warn!(
-                    %error, shard = %id,
-                    "garbage collection: could not delete the objects of a dropped shard; \
-                     they take up disk space but do not affect queries"
-                );
-                self.sweep_later();
-            }
-        }
+        Vec::new()
     }
 
     /// Schedules another sweep, after objects of dropped shards could not be deleted.

@@ -37,9 +37,8 @@ impl Scheduler {
                     self.start_pending(cluster, group, place);
                 }
             }
-            let own = unowned.iter().filter(|(of, _)| of.id == group.id);
-            self.drop_orphans(cluster, group, own.map(|(_, shard)| shard.clone()).collect()).await;
         }
+        self.drop_orphans(cluster, unowned).await;
         let unflushed = self.agenda.lock().unflushed.of_fullest_group();
         let is_full =
             unflushed as usize > UNFLUSHED_SHARDS * cluster.replica.config.storage.memtable_bytes_max;
