@@ -132,6 +132,15 @@ def test_a_trigger_returns_long_rows_after_short_ones(db):
     assert db.execute("SELECT count(*), sum(octet_length(pad)) FROM t").fetchone() == (1310, 510 * 200_000)
 
 
+def test_a_stable_trigger_sees_none_of_the_earlier_values(db):
+    db.execute("""CREATE TABLE t (id int, earlier int);
+        CREATE FUNCTION count_rows() RETURNS trigger LANGUAGE plpgsql STABLE
+            AS $$ BEGIN NEW.earlier := (SELECT count(*) FROM t); RETURN NEW; END $$;
+        CREATE TRIGGER count_rows BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION count_rows()""")
+    db.execute("INSERT INTO t (id) VALUES " + ", ".join(f"({n})" for n in range(100)))
+    assert db.execute("SELECT count(*), max(earlier) FROM t").fetchone() == (100, 0)
+
+
 @pytest.mark.slow
 def test_a_copy_fills_in_long_defaults(db):
     db.execute(f"CREATE TABLE t (id int, pad text DEFAULT {LONG})")

@@ -20,6 +20,7 @@ use super::row_by_row::{
 };
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
 use super::values::{Cell, Evaluation, bind_cell, is_default, limit_cached_plans, repeated_call};
+use super::write::piece_size::{UNSEEN_ROW_BYTES, rows_in_piece};
 use super::{PieceSize, all_rows, triggers};
 use crate::dml::Held;
 use crate::dml::target::target;
@@ -468,9 +469,11 @@ pub(crate) async fn run_insert(
         || !is_one_row && has_trigger_that_reads_sequences(&ctx.txn.database(), &insert.table);
     match &insert.source {
         Source::Values(rows) => {
-            // The values show the size of their rows, unless a trigger changes them.
-            let is_measured = !is_one_row
-                && triggers::BeforeRows::of(ctx, &insert.table, TriggerEvent::Insert, &[]).is_some();
+            // The values show the size of their rows, unless a trigger changes them. They stay together if a trigger reads the table,
+            // because a STABLE one must not see earlier pieces.
+            let is_measured = rows.len() > rows_in_piece(ctx, UNSEEN_ROW_BYTES)
+                && triggers::BeforeRows::of(ctx, &insert.table, TriggerEvent::Insert, &[])
+                    .is_some_and(|before| !before.may_read_table(ctx));
             let mut size = is_measured.then(|| PieceSize::new(ctx, false));
             for rows in rows.chunks(if is_row_by_row { 1 } else { VALUES_BATCH_ROWS }) {
                 let batch = values_batch(&writer, &ctx.lend(), rows).await?;

@@ -22,6 +22,7 @@ use quiver_cluster::RowRef;
 use quiver_pg_catalog::dependencies::row_type;
 use quiver_pg_catalog::live_columns;
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 pub(super) use queue::call_in_deferred;
@@ -256,8 +257,7 @@ impl BeforeRows {
         let database = ctx.txn.database();
         for trigger in &self.own.triggers {
             let function = database.routines.get(trigger.function);
-            let texts = function.map(|it| &it.body).into_iter().chain(&trigger.condition).collect();
-            let Some(words) = words_reached_from(&database, texts) else { return 1 };
+            let Some(words) = words_of(&database, trigger) else { return 1 };
             // A STABLE function must not see the earlier rows of its statement, but a volatile one that it calls must.
             let called = words.iter().flat_map(|word| database.routines.named(word));
             let is_volatile = function.into_iter().chain(called).any(|it| it.is_volatile());
@@ -276,6 +276,14 @@ impl BeforeRows {
             }
         }
         rows
+    }
+
+    /// Whether a trigger may read the table that is written, and so notice which rows have been stored before it fires.
+    pub(super) fn may_read_table(&self, ctx: &StatementContext<'_>) -> bool {
+        let database = ctx.txn.database();
+        self.own.triggers.iter().any(|trigger| {
+            words_of(&database, trigger).is_none_or(|words| may_read(&database, &words, &self.own.table))
+        })
     }
 
     /// As [`Self::fire`], for the locked rows of an UPDATE or a DELETE.
@@ -356,6 +364,12 @@ impl BeforeRows {
         }
         Ok((batch_of(&self.own.table, returned.as_struct().columns().to_vec(), left.len())?, left))
     }
+}
+
+/// The words of a trigger's function and condition, and of the routines and views that they name.
+fn words_of(database: &Database, trigger: &Trigger) -> Option<HashSet<String>> {
+    let body = database.routines.get(trigger.function).map(|it| &it.body);
+    words_reached_from(database, body.into_iter().chain(&trigger.condition).collect())
 }
 
 fn column_names(table: &Table) -> impl Iterator<Item = &str> {

@@ -24,8 +24,8 @@ pub(super) struct Writer<'a> {
     returned: Option<RowStore>,
     written: Written,
     rows: usize,
-    /// The bytes of the completed rows that were not stored, because they had a conflict or belong to a view.
-    unstored_bytes: usize,
+    /// While a piece is measured, the bytes of its completed rows that were not stored, because they had a conflict or belong to a view.
+    unstored_bytes: Option<usize>,
     /// The bytes of the rows that an upsert has updated so far.
     updated_bytes: usize,
     /// Whether they were enough to begin an import, as a large UPDATE does.
@@ -43,7 +43,7 @@ impl<'a> Writer<'a> {
             returned: insert.returning.as_ref().map(|_| ctx.row_store("rows of RETURNING")),
             written: Written::default(),
             rows: 0,
-            unstored_bytes: 0,
+            unstored_bytes: None,
             updated_bytes: 0,
             is_import: false,
             stored_row_bytes: if updates { UNSEEN_ROW_BYTES } else { 0 },
@@ -96,15 +96,16 @@ impl<'a> Writer<'a> {
         rows: RecordBatch,
         size: &mut PieceSize,
     ) -> Result<()> {
-        let before = self.other_bytes();
+        let before = self.returned_bytes();
+        self.unstored_bytes = Some(0);
         self.write(ctx, rows).await?;
-        size.note_unstored(self.other_bytes() - before);
+        size.note_unstored(self.unstored_bytes.take().unwrap_or(0) + self.returned_bytes() - before);
         Ok(())
     }
 
-    /// The bytes of the rows that the statement has produced so far without storing them.
-    fn other_bytes(&self) -> usize {
-        self.unstored_bytes + self.returned.as_ref().map_or(0, RowStore::bytes)
+    /// The bytes of the rows that RETURNING has made so far.
+    fn returned_bytes(&self) -> usize {
+        self.returned.as_ref().map_or(0, RowStore::bytes)
     }
 
     /// Notes the size of the rows that an upsert has updated.
@@ -130,8 +131,8 @@ impl<'a> Writer<'a> {
             let mut rows = destination
                 .admitted(ctx, checks, self.run.binder, rows, conflict.as_ref().map(BoundConflict::arbiters))
                 .await?;
-            let may_be_unstored = conflict.is_some() || table.is_view();
-            let expected_bytes = ctx.txn.added_bytes() + if may_be_unstored { batch_bytes(&rows) } else { 0 };
+            let counts_unstored = self.unstored_bytes.is_some() && (conflict.is_some() || table.is_view());
+            let expected_bytes = if counts_unstored { ctx.txn.added_bytes() + batch_bytes(&rows) } else { 0 };
             // The triggers may have returned far longer rows than expected. These lie in a mapped file, and must not be buffered at once.
             loop {
                 let piece = self.piece_rows(ctx, &rows);
@@ -144,7 +145,9 @@ impl<'a> Writer<'a> {
             if rows.num_rows() > 0 {
                 self.write_admitted(ctx, destination, rows).await?;
             }
-            self.unstored_bytes += expected_bytes.saturating_sub(ctx.txn.added_bytes());
+            if let Some(bytes) = &mut self.unstored_bytes {
+                *bytes += expected_bytes.saturating_sub(ctx.txn.added_bytes());
+            }
         }
         Ok(())
     }
