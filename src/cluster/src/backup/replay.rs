@@ -7,7 +7,7 @@ use super::place::{Backup, BackupStore, show_moment, time_of_id};
 use super::unarchived::Unarchived;
 use crate::Cluster;
 use crate::command::{Command, Kind};
-use crate::data::{DataGroup, DataMachine, distinct};
+use crate::data::{DataGroup, distinct};
 use crate::layout::Layouts;
 use crate::meta::{MetaGroup, MetaMachine, Version, encode_content};
 use crate::oracle::{Oracle, clock};
@@ -82,7 +82,7 @@ impl OpenedBackup {
                 id => {
                     let group = DataGroup::new(id, env.clone(), oracle.clone());
                     data.insert(id, group.clone());
-                    unarchived.leave_out_of(DataMachine::new(group))
+                    unarchived.machine_of(group)
                 }
             };
             groups.insert(*id, ReplayedGroup::open(*id, place.read(file)?, machine)?);

@@ -6,14 +6,18 @@
 //!
 //! The objects of an [upload](super::imports) are always archived. An upload after a spill of its transaction was stale on the
 //! leader, which then logged its rows. Without that spill it would apply and duplicate them, so it is skipped with the spill.
+//!
+//! A clone includes whole segments, and the log deletes the rows that are too new for it from the segments that the leader had.
+//! After a skipped publish, the replay has other segments, so it finds those rows itself.
 
 use super::piece::Positions;
 use crate::command::{Command, Kind};
+use crate::data::{DataGroup, DataMachine};
 use crate::intercepted::intercept;
 use parking_lot::Mutex;
-use quiver_base::{Error, Result, ShardId, TxnId};
+use quiver_base::{Error, Result, ShardId, Timestamp, TxnId};
 use quiver_raft::{Entry, StateMachine};
-use quiver_storage::{CloneSource, Objects, Publish};
+use quiver_storage::{CloneSource, Objects, Publish, Shard, ShardWrite};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -24,6 +28,8 @@ pub(super) struct Unarchived {
     /// Only publishes after the watermark are checked. An earlier publish is applied even without its objects, because they have
     /// been replaced since, and skipping it would keep all later rows of its shard in memory.
     watermark: Mutex<Positions>,
+    /// The shards for which any publish has been skipped, and their later clones. Their segments may differ from the leader's.
+    diverged: Mutex<BTreeSet<ShardId>>,
     /// The shards for which a spill has been skipped, and their later clones.
     unspilled: Mutex<BTreeSet<ShardId>>,
     /// The shard and the transaction of each skipped spill.
@@ -37,6 +43,7 @@ impl Unarchived {
         Arc::new(Unarchived {
             archive,
             watermark: Mutex::default(),
+            diverged: Mutex::default(),
             unspilled: Mutex::default(),
             skipped_spills: Mutex::default(),
             failure: Mutex::default(),
@@ -47,13 +54,13 @@ impl Unarchived {
         *self.watermark.lock() = watermark;
     }
 
-    /// Wraps the state machine of a data group.
-    pub(super) fn leave_out_of(self: &Arc<Self>, machine: Box<dyn StateMachine>) -> Box<dyn StateMachine> {
-        let unarchived = self.clone();
-        intercept(machine, move |machine, entry| match unarchived.leaves_out(&entry) {
-            Ok(true) => {}
-            Ok(false) => machine.apply(entry),
-            Err(error) => *unarchived.failure.lock() = Some(error),
+    /// The state machine that replays a data group's log.
+    pub(super) fn machine_of(self: &Arc<Self>, group: Arc<DataGroup>) -> Box<dyn StateMachine> {
+        let (unarchived, machine) = (self.clone(), DataMachine::new(group.clone()));
+        intercept(machine, move |machine, entry| {
+            if let Err(error) = unarchived.apply(&group, machine, entry) {
+                *unarchived.failure.lock() = Some(error);
+            }
         })
     }
 
@@ -61,17 +68,48 @@ impl Unarchived {
         self.failure.lock().clone().map_or(Ok(()), Err)
     }
 
-    fn leaves_out(&self, entry: &Entry<'_>) -> Result<bool> {
+    fn apply(&self, group: &DataGroup, machine: &mut dyn StateMachine, entry: Entry<'_>) -> Result<()> {
         if self.watermark.lock().get(&entry.group).is_none_or(|watermark| entry.index <= *watermark) {
-            return Ok(false);
+            machine.apply(entry);
+            return Ok(());
         }
         self.check()?;
         let command = Command::decode(entry.data)?;
         if command.kind == Kind::Clone {
-            for (id, bytes) in &command.blobs {
-                self.note_clone(ShardId(*id), &CloneSource::decode(bytes)?);
+            return self.apply_clone(group, machine, entry, &command);
+        }
+        if !self.leaves_out(&command)? {
+            machine.apply(entry);
+        }
+        Ok(())
+    }
+
+    fn apply_clone(
+        &self,
+        group: &DataGroup,
+        machine: &mut dyn StateMachine,
+        entry: Entry<'_>,
+        command: &Command,
+    ) -> Result<()> {
+        let mut diverged = Vec::new();
+        for (id, bytes) in &command.blobs {
+            let (id, source) = (ShardId(*id), CloneSource::decode(bytes)?);
+            self.note_clone(id, &source);
+            // A repeated or refused entry must not delete rows from a shard that exists already.
+            if self.diverged.lock().contains(&id) && group.shard(id).is_none() {
+                diverged.push((id, source.as_of));
             }
         }
+        machine.apply(entry);
+        for (id, as_of) in diverged {
+            if let Some(clone) = group.shard(id) {
+                delete_later_rows(&clone, as_of)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn leaves_out(&self, command: &Command) -> Result<bool> {
         let (Kind::Publish, Some((_, bytes))) = (command.kind, command.blobs.first()) else {
             return Ok(false);
         };
@@ -84,11 +122,13 @@ impl Unarchived {
         upload.txn().is_some_and(|txn| self.skipped_spills.lock().contains(&(upload.shard(), txn)))
     }
 
-    /// A clone takes over its source's rows in memory, including those of a skipped spill.
+    /// A clone takes over its source's segments and its rows in memory, including those of a skipped spill.
     fn note_clone(&self, clone: ShardId, source: &CloneSource) {
-        let mut unspilled = self.unspilled.lock();
-        if unspilled.contains(&source.shard) {
-            unspilled.insert(clone);
+        for shards in [&self.diverged, &self.unspilled] {
+            let mut shards = shards.lock();
+            if shards.contains(&source.shard) {
+                shards.insert(clone);
+            }
         }
     }
 
@@ -98,12 +138,25 @@ impl Unarchived {
         }
         let objects: Vec<_> = publish.objects().into_iter().cloned().collect();
         let lacks_objects = !self.archive.absent_among(&objects)?.is_empty();
-        if lacks_objects && let Some(txn) = publish.txn() {
-            self.unspilled.lock().insert(publish.shard());
-            self.skipped_spills.lock().insert((publish.shard(), txn));
+        if lacks_objects {
+            self.diverged.lock().insert(publish.shard());
+            if let Some(txn) = publish.txn() {
+                self.unspilled.lock().insert(publish.shard());
+                self.skipped_spills.lock().insert((publish.shard(), txn));
+            }
         }
         Ok(lacks_objects)
     }
+}
+
+/// Deletes the rows of a new clone that were committed after its timestamp. The log's own deletes of such rows then have no
+/// effect. Blocks.
+fn delete_later_rows(clone: &Shard, as_of: Timestamp) -> Result<()> {
+    for segment in clone.later_segments(as_of) {
+        let deletes = clone.later_rows(segment, as_of)?;
+        clone.commit(as_of, ShardWrite { deletes, ..ShardWrite::default() }, None);
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -111,16 +164,66 @@ impl Unarchived {
 mod tests {
     use super::*;
     use arrow::datatypes::Schema;
-    use quiver_base::{MemoryBudget, RowId, Timestamp};
+    use bytes::Bytes;
+    use quiver_base::{GroupId, LogIndex, MemoryBudget, RowId, Term};
     use quiver_storage::objects::RealFs;
     use quiver_storage::{
-        Job, JobControl, JobOutput, PublishOutcome, RowBatch, Shard, ShardWrite, StorageEnv, StorageOptions,
-        TableLayout, batch_of,
+        Job, JobControl, JobOutput, PublishOutcome, RowBatch, StorageEnv, StorageOptions, TableLayout,
+        batch_of,
     };
 
     fn row(id: u64) -> ShardWrite {
         let batch = batch_of(Arc::new(Schema::empty()), Vec::new(), 1).unwrap();
         ShardWrite { inserts: vec![Arc::new(RowBatch { batch, row_ids: vec![RowId(id)] })], deletes: vec![] }
+    }
+
+    #[test]
+    fn a_clone_after_a_skipped_merge_has_no_later_rows() {
+        let dir = tempfile::tempdir().unwrap();
+        let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
+        let options = StorageOptions { segment_rows_max: 2, ..StorageOptions::default() };
+        let env = StorageEnv::new(objects.clone(), MemoryBudget::unlimited(), options);
+        let (leader, unarchived) = (Shard::new(ShardId(1), env.clone()), Unarchived::new(objects.clone()));
+        let group = DataGroup::new(GroupId(1), env, Arc::default());
+        unarchived.set_watermark([(group.id, LogIndex(0))].into());
+        let (mut machine, mut index) = (unarchived.machine_of(group.clone()), 0);
+        let mut replay = |kind: Kind, shard: u64, bytes: Vec<u8>| {
+            let blobs = vec![(shard, Bytes::from(bytes))];
+            let command = Command { blobs, ..Command::new(kind, TxnId(1)) };
+            let data = command.encode().stamp(Term(1), Timestamp(1));
+            index += 1;
+            machine.apply(Entry { group: group.id, term: Term(1), index: LogIndex(index), data: &data });
+            unarchived.check().unwrap();
+        };
+        let run = |job: Option<Job>| {
+            let (layout, control) = (TableLayout::default(), JobControl::default());
+            let publish = leader.run_job(&job.unwrap(), &layout, Timestamp::ZERO, &control).unwrap();
+            assert_eq!(leader.publish(&publish), PublishOutcome::Done);
+            publish
+        };
+        replay(Kind::Commit, 1, ShardWrite::default().encode().unwrap());
+        let restored = group.shard(ShardId(1)).unwrap();
+        // The flushes write the segments [2] and [3, 4], and the merge writes [2, 3] and [4].
+        for ids in [2..=2, 3..=4] {
+            for id in ids {
+                leader.commit(Timestamp(id), row(id), None);
+                restored.commit(Timestamp(id), row(id), None);
+            }
+            replay(Kind::Publish, 1, run(leader.flush_job()).encode());
+        }
+        let merge = run(leader.compact_job());
+        objects.delete(&merge.objects()[0].path).unwrap();
+        replay(Kind::Publish, 1, merge.encode());
+
+        let (as_of, (indexes, columns)) = (Timestamp(3), Default::default());
+        let source = CloneSource { shard: ShardId(1), as_of, staged: None, indexes, columns };
+        let on_leader = leader.clone_as(ShardId(2), &source);
+        assert!(on_leader.later_segments(as_of).is_empty(), "the leader has no deletes to log");
+        replay(Kind::Clone, 2, source.encode());
+        let (clone, rows) = (group.shard(ShardId(2)).unwrap(), [2, 3, 4].map(RowId));
+        assert_eq!(clone.later_segments(as_of).len(), 1, "the merge was skipped");
+        assert_eq!(clone.are_live(&rows), [true, true, false]);
+        assert_eq!(restored.are_live(&rows), [true; 3]);
     }
 
     #[test]
