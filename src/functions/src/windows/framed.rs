@@ -22,7 +22,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use quiver_base::numeric::{Numeric, Numerics};
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, Result, SqlState, SqlType, ZonedTime};
 use quiver_types::calendar::Zone;
 use quiver_types::to_datafusion;
 use quiver_types::{CastContext, CastStyle, cast_array};
@@ -351,6 +351,8 @@ fn by_intervals(
     offset: impl Fn(usize) -> IntervalMonthDayNano,
 ) -> Result<Vec<Range<usize>>> {
     let signed = |up: bool, size: i128| if up { size } else { -size };
+    // Months and days do not affect a time of day, and it does not wrap around at midnight.
+    let step_us = |at: usize, up: bool| signed(up, offset(at).nanoseconds.into()) / 1_000;
     match ty {
         SqlType::Interval(_) => {
             let keys =
@@ -360,10 +362,14 @@ fn by_intervals(
         SqlType::Time(_) => {
             let keys =
                 key.as_primitive::<Time64MicrosecondType>().iter().map(|key| key.map(i128::from)).collect();
-            // Months and days do not affect a time of day.
-            by_keys(frame, keys, |key: i128, at, up, _| {
-                Ok(key + signed(up, offset(at).nanoseconds.into()) / 1_000)
-            })
+            by_keys(frame, keys, |key: i128, at, up, _| Ok(key + step_us(at, up)))
+        }
+        SqlType::Timetz(_) => {
+            // Equal times in UTC are ordered by their zones from east to west, and an edge keeps the zone of its row.
+            let sort_key = |time: ZonedTime| (i128::from(time.utc_us()), -time.offset_s());
+            let times = key.as_primitive::<Int64Type>().iter();
+            let keys = times.map(|key| key.map(ZonedTime::decode).map(sort_key)).collect();
+            by_keys(frame, keys, |(us, zone): (i128, i32), at, up, _| Ok((us + step_us(at, up), zone)))
         }
         ty => {
             let to = if *ty == SqlType::Timestamptz(None) { ty.clone() } else { SqlType::Timestamp(None) };

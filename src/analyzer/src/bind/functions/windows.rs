@@ -186,6 +186,7 @@ fn offset_type(key: &SqlType) -> Result<SqlType> {
         SqlType::Float4 | SqlType::Float8 => SqlType::Float8,
         SqlType::Date
         | SqlType::Time(_)
+        | SqlType::Timetz(_)
         | SqlType::Timestamp(_)
         | SqlType::Timestamptz(_)
         | SqlType::Interval(_) => SqlType::Interval(None),
