@@ -48,7 +48,7 @@ pub(crate) fn body_text(context: &CatalogContext, routine: &Routine, body: &str)
     let ty = |oid: u32| nameable(context, &type_of_routine(&context.database, oid)?);
     let parameters: Columns = routine.inputs().map(|it| (it.name.clone(), ty(it.ty))).collect();
     let relations = vec![(routine.name.clone(), parameters)];
-    let scope = Scope { relations, ..Scope::new(context, false) };
+    let scope = Scope { relations, is_body: true, ..Scope::new(context, false) };
     let laid_out = |parsed: quiver_parser::Parsed| {
         let Statement::Plannable(statement) = parsed.statement else { return None };
         let mut query = visible::query(context, &text_of(&statement))?;
@@ -103,6 +103,8 @@ pub(super) struct Scope<'a> {
     /// The relations of the outer levels, and from the position `own` on those of this one.
     pub(super) relations: Vec<(String, Columns)>,
     pub(super) own: usize,
+    /// Whether the first of the relations stands for the parameters of a routine.
+    pub(super) is_body: bool,
     pub(super) with_queries: Vec<(String, Columns)>,
     /// Whether this is a branch of a set operation, whose strings and NULLs take their types from the other branches.
     pub(super) is_branch: bool,
@@ -183,6 +185,7 @@ impl<'a> Scope<'a> {
             shows_names: true,
             relations: Vec::new(),
             own: 0,
+            is_body: false,
             with_queries: Vec::new(),
             is_branch: false,
             recursion: None,
@@ -217,12 +220,10 @@ impl<'a> Scope<'a> {
         let find =
             |columns: &Columns| columns.iter().find(|it| Some(&it.0) == path.last()).map(|it| it.1.clone());
         let text = path.iter().map(|it| quote_ident(it)).collect::<Vec<_>>().join(".");
+        let qualified = |relation: &str| format!("{}.{text}", quote_ident(relation));
         match (path, &self.relations[self.own..]) {
             ([_], [(relation, columns)]) if let Some(ty) = find(columns) => {
-                match self.qualifies && !relation.is_empty() {
-                    true => simple(format!("{}.{text}", quote_ident(relation)), ty),
-                    false => simple(text, ty),
-                }
+                simple(if self.qualifies && !relation.is_empty() { qualified(relation) } else { text }, ty)
             }
             ([relation, name], [(only, columns)])
                 if !self.qualifies
@@ -231,10 +232,11 @@ impl<'a> Scope<'a> {
             {
                 simple(quote_ident(name), ty)
             }
-            // A parameter of a routine, in a query without FROM.
-            ([_], []) if let [(_, columns)] = self.relations.as_slice() => {
-                simple(text, find(columns).flatten())
-            }
+            // In a query without FROM, an outer column is written with its relation, and a parameter is not.
+            ([_], []) if let [(outer, columns)] = self.relations.as_slice() => match find(columns) {
+                Some(ty) if !self.is_body && !outer.is_empty() => simple(qualified(outer), ty),
+                ty => simple(text, ty.flatten()),
+            },
             ([relation, _], _) => {
                 simple(text, self.relations.iter().rfind(|it| it.0 == *relation).and_then(|it| find(&it.1)?))
             }
