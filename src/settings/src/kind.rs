@@ -43,6 +43,7 @@ pub enum Special {
     ClientEncoding,
     SearchPath,
     SessionToken,
+    RelationKinds,
 }
 
 /// The unit of a numeric setting.

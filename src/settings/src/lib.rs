@@ -412,6 +412,12 @@ impl Settings {
         self.is_on("quiver.enable_plan_cache") && !self.read(|read| read.forces_custom_plans)
     }
 
+    /// Whether statements are forbidden to read or write user-defined views.
+    pub fn restricts_views(&self) -> bool {
+        let kinds = self.with("restrict_nonsystem_relation_kind", value::split_identifiers);
+        kinds.unwrap_or_default().iter().any(|kind| kind.eq_ignore_ascii_case("view"))
+    }
+
     /// A setting that is a whole number, in its base unit.
     #[inline(always)] // so that the name is looked up at compile time
     pub fn number(&self, name: &str) -> i64 {

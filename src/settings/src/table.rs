@@ -286,6 +286,12 @@ const WITH_EFFECT: &[Definition] = &[
         "0",
         "Sets how many statements the sessions of a database may run in a second on each node.",
     ),
+    works(
+        "restrict_nonsystem_relation_kind",
+        Kind::Special(Special::RelationKinds),
+        "",
+        "Prohibits access to non-system relations of specified kinds.",
+    ),
     works("role", Kind::Text, "none", "Sets the current role."),
     works("row_security", Kind::Bool, "on", "Enable row security."),
     told(fixed("scram_iterations", "4096", "Sets the iteration count for SCRAM secret generation.")),

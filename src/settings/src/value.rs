@@ -42,11 +42,22 @@ pub(super) fn canonical(definition: &Definition, value: &str) -> Result<String> 
                 Ok(value.to_owned())
             }
             Special::SessionToken => Err(refused(name, value).with_detail("It is no token of a session.")),
+            Special::RelationKinds => relation_kinds(name, value),
             Special::SearchPath => match split_identifiers(value) {
                 Some(_) => Ok(value.to_owned()),
                 None => Err(refused(name, value).with_detail("List syntax is invalid.")),
             },
         },
+    }
+}
+
+fn relation_kinds(name: &str, value: &str) -> Result<String> {
+    let kinds = split_identifiers(value)
+        .ok_or_else(|| refused(name, value).with_detail("List syntax is invalid."))?;
+    let is_known = |kind: &str| ["view", "foreign-table"].iter().any(|it| it.eq_ignore_ascii_case(kind));
+    match kinds.iter().find(|kind| !is_known(kind)) {
+        Some(kind) => Err(refused(name, value).with_detail(format!("Unrecognized key word: \"{kind}\"."))),
+        None => Ok(value.to_owned()),
     }
 }
 

@@ -43,6 +43,7 @@ impl Plan {
         drop(known);
         let is_current = ctx.settings.has_style(&self.style)
             && (!self.reads.requirements.has_policies() || ctx.settings.is_on("row_security"))
+            && (!self.reads.requirements.has_views() || !ctx.settings.restricts_views())
             && self.has_same_names(ctx);
         if is_current {
             self.validity.lock().settings_version = now.1;

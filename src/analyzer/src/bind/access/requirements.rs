@@ -90,6 +90,11 @@ impl Requirements {
         self.0.lock().secured.iter().any(|it| it.policies.is_some())
     }
 
+    /// Whether the statement reads or writes a user-defined view.
+    pub fn has_views(&self) -> bool {
+        self.0.lock().relations.iter().any(|it| matches!(it.relation, Relation::View(_)))
+    }
+
     /// Whether the statement reads a table of which the role must not learn anything but the visible rows.
     pub fn hides_rows(&self) -> bool {
         self.has_policies() || self.0.lock().has_barrier_view

@@ -24,6 +24,16 @@ impl Binder {
         binder
     }
 
+    /// Raises 55000 if the session has forbidden views. `pg_dump` does so, because a table's owner could replace the table with a view
+    /// during the dump, and have the dump's role run the view's functions.
+    pub(super) fn check_view_allowed(&self, view: &View) -> Result<()> {
+        if self.is_for_definition() || self.is_resolving() || !self.settings().restricts_views() {
+            return Ok(());
+        }
+        let message = format!("access to non-system view \"{}\" is restricted", view.name);
+        Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+    }
+
     /// A binder for a stored text, with the search path along which it was defined and the relations that it read then.
     pub(in crate::bind) fn for_stored_query(&self, path: Vec<String>, reads: Vec<TableId>) -> Binder {
         let mut binder = self.inside(Params::default(), path);
@@ -75,6 +85,7 @@ impl Analyzer<'_> {
         qualifier: TableReference,
         name: &str,
     ) -> Result<(AnalyzedQuery, usize)> {
+        self.binder.check_view_allowed(view)?;
         let locked = self.scope.locked.within(Some(name));
         let used = self.read(Relation::View(view.clone()), locked.of(None).is_some());
         let mut rows = self.view(view, &locked)?;

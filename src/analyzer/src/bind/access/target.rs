@@ -65,6 +65,9 @@ impl Binder {
     pub fn write_target(&self, name: &RelationName, event: TriggerEvent) -> Result<WriteTarget> {
         let (mut binder, mut relation, mut levels) = (self.clone(), self.relation(name)?, Vec::new());
         loop {
+            if let reads::Relation::View(view) = &relation {
+                self.check_view_allowed(view)?;
+            }
             let used = binder.use_relation(relation.clone());
             let view = match relation {
                 reads::Relation::Table(table) if table.is_materialized() => {

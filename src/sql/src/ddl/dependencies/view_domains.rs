@@ -20,7 +20,7 @@ pub(super) async fn follow(ctx: &mut StatementContext<'_>, before: &Database) ->
         .collect();
     // Each round removes at least one domain, and the next one continues with the readers of the views that have lost it.
     while !changed.is_empty() {
-        let (binder, mut edits) = (Binder::new(ctx, &[]), Vec::new());
+        let (binder, mut edits) = (Binder::new(ctx, &[]).for_definition(), Vec::new());
         let below = std::mem::take(&mut changed);
         for old in binder.database.views.values().filter(|it| it.reads.iter().any(|id| below.contains(id))) {
             // A view that cannot be analysed has no values that could have a domain.
