@@ -357,12 +357,14 @@ fn is_pretty(args: Arguments<'_>) -> bool {
 fn pg_get_ruledef(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let view = oid(args, 0).and_then(|oid| context.database.views.get(&TableId(oid)));
     Ok(view.map_or(Value::Null, |view| {
-        let (schema, name) =
-            (names::quote_ident(&context.schema_name(view.schema)), names::quote_ident(&view.name));
+        let name = if is_pretty(args) {
+            names::regclass_name(context, view.id.0)
+        } else {
+            let schema = names::quote_ident(&context.schema_name(view.schema));
+            format!("{schema}.{}", names::quote_ident(&view.name))
+        };
         let query = crate::definitions::views::definition(context, view, is_pretty(args));
-        Value::Text(format!(
-            "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD {query}"
-        ))
+        Value::Text(format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {query}"))
     }))
 }
 

@@ -1,13 +1,17 @@
 //! Recognises automatically updatable views: those that select from one relation and do not combine its rows.
 
+use crate::context::fixed_rows::rows_with;
 use datafusion::sql::sqlparser::ast::{
-    self, Expr, GroupByExpr, Select, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins,
+    self, Expr, GroupByExpr, ObjectName, Query, Select, SelectItem, SetExpr, TableAlias, TableFactor,
+    TableWithJoins, Visit, Visitor,
 };
 use quiver_base::TableId;
 use quiver_catalog::{Database, TriggerEvent, View};
 use quiver_parser::{Statement, folded, idents};
+use quiver_types::catalog::fixed;
+use std::ops::ControlFlow;
 
-/// The query of such a view. Only the analyser can tell whether its select list has aggregates or returns sets.
+/// The query of such a view. Only the analyser knows for certain whether its select list has aggregates or returns sets.
 #[derive(Clone, Debug)]
 pub struct SimpleView {
     /// The query without its ORDER BY.
@@ -20,6 +24,9 @@ pub struct SimpleView {
     pub base_columns: Vec<String>,
     /// For each column of the view, the position of the column that it shows unchanged, if any.
     pub columns: Vec<Option<usize>>,
+    /// Whether it calls a window function or a set-returning function. PostgreSQL then refuses all writes, and the catalogs say so.
+    /// A released version accepts some of them, such as a plain INSERT.
+    has_windows_or_sets: bool,
 }
 
 impl SimpleView {
@@ -29,7 +36,9 @@ impl SimpleView {
         let parsed = quiver_parser::parse(&view.sql).ok().and_then(|mut all| all.pop()).ok_or(NOT_SINGLE)?;
         let Statement::Plannable(statement) = parsed.statement else { return Err(NOT_SINGLE) };
         let ast::Statement::Query(mut query) = *statement else { return Err(NOT_SINGLE) };
+        let mut calls = Calls { database, view, depth: 0, kinds: Vec::new() };
         let select = loop {
+            let _ = query.order_by.visit(&mut calls);
             query = match *query.body {
                 _ if query.with.is_some() => return Err("containing WITH"),
                 _ if query.limit_clause.is_some() || query.fetch.is_some() => {
@@ -41,6 +50,7 @@ impl SimpleView {
                 _ => return Err(NOT_SINGLE),
             };
         };
+        let _ = select.projection.visit(&mut calls);
         let (name, alias) = match select.from.as_slice() {
             _ if select.distinct.as_ref().is_some_and(|it| *it != ast::Distinct::All) => {
                 return Err("containing DISTINCT");
@@ -52,7 +62,7 @@ impl SimpleView {
                 return Err("containing TABLESAMPLE");
             }
             _ if select.having.is_some() => return Err("containing HAVING"),
-            _ if select.projection.iter().filter_map(expression).any(calls_aggregate) => {
+            _ if calls.kinds.contains(&CallKind::Aggregate) => {
                 return Err("that return aggregate functions");
             }
             _ if select.qualify.is_some() => return Err("containing QUALIFY"),
@@ -104,22 +114,86 @@ impl SimpleView {
             columns,
             base_columns,
             select,
+            has_windows_or_sets: calls.kinds.iter().any(|it| matches!(it, CallKind::Window | CallKind::Set)),
         })
+    }
+
+    /// The query of a view that the catalogs show as updatable.
+    fn of_updatable(database: &Database, view: &View) -> Option<SimpleView> {
+        SimpleView::of(database, view).ok().filter(|it| !it.has_windows_or_sets)
     }
 }
 
-/// Whether an expression is a call of a common aggregate. The analyser finds the other calls when the view is written to.
-fn calls_aggregate(expr: &Expr) -> bool {
-    const AGGREGATES: [&str; 9] =
-        ["array_agg", "avg", "count", "json_agg", "jsonb_agg", "max", "min", "string_agg", "sum"];
-    match expr {
-        Expr::Cast { expr, .. } | Expr::Nested(expr) => calls_aggregate(expr),
-        Expr::BinaryOp { left, right, .. } => calls_aggregate(left) || calls_aggregate(right),
-        Expr::Function(call) => {
-            call.over.is_none()
-                && matches!(&idents(&call.name)[..], [name] if AGGREGATES.contains(&folded(name).as_str()))
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CallKind {
+    Scalar,
+    Aggregate,
+    Window,
+    Set,
+}
+
+impl CallKind {
+    fn of_function(is_aggregate: bool, returns_set: bool) -> CallKind {
+        match (is_aggregate, returns_set) {
+            (true, _) => CallKind::Aggregate,
+            (false, true) => CallKind::Set,
+            (false, false) => CallKind::Scalar,
         }
-        _ => false,
+    }
+}
+
+/// Collects the kinds of the calls in a view's query, apart from those in its subqueries.
+struct Calls<'a> {
+    database: &'a Database,
+    view: &'a View,
+    /// The number of subqueries around the visited node.
+    depth: usize,
+    kinds: Vec<CallKind>,
+}
+
+impl Calls<'_> {
+    /// The kind that all functions with this name share. Choosing among overloads would take the analyser.
+    fn kind_of(&self, name: &ObjectName) -> Option<CallKind> {
+        let mut path: Vec<String> = idents(name).iter().map(folded).collect();
+        let name = path.pop()?;
+        let schemas = path.last().map_or(self.view.search_path.as_slice(), std::slice::from_ref);
+        let schemas: Vec<u32> =
+            schemas.iter().filter_map(|it| Some(self.database.schema_named(it)?.id)).collect();
+        let routines = self.database.routines.along(&schemas, &name);
+        let mut kinds: Vec<CallKind> =
+            routines.iter().map(|it| CallKind::of_function(it.aggregate.is_some(), it.returns_set)).collect();
+        if path.last().is_none_or(|schema| schema == "pg_catalog") {
+            let pg_proc = fixed().tables.get("pg_proc")?;
+            for row in rows_with("pg_proc", "proname", &name) {
+                let is_aggregate = pg_proc.value(row, "prokind") == Some("a");
+                kinds.push(CallKind::of_function(is_aggregate, pg_proc.value(row, "proretset") == Some("t")));
+            }
+        }
+        kinds.first().copied().filter(|first| kinds.iter().all(|it| it == first))
+    }
+}
+
+impl Visitor for Calls<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+        self.depth += 1;
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+        self.depth -= 1;
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        if let Expr::Function(call) = expr
+            && self.depth == 0
+        {
+            let kind = if call.over.is_some() { Some(CallKind::Window) } else { self.kind_of(&call.name) };
+            self.kinds.extend(kind);
+        }
+        ControlFlow::Continue(())
     }
 }
 
@@ -148,7 +222,7 @@ pub(crate) fn writable_events(database: &Database, id: TableId, with_triggers: b
     match (database.tables.contains_key(&id), database.views.get(&id)) {
         (true, None) => {}
         (false, Some(view)) => {
-            let simple = SimpleView::of(database, view).ok();
+            let simple = SimpleView::of_updatable(database, view);
             let below = simple
                 .as_ref()
                 .map(|it| writable_events(database, it.base, with_triggers))
@@ -167,7 +241,9 @@ pub(crate) fn writable_events(database: &Database, id: TableId, with_triggers: b
 
 /// For each column of a view, whether it can be written without a trigger.
 pub(crate) fn updatable_columns(database: &Database, view: &View) -> Vec<bool> {
-    let Ok(simple) = SimpleView::of(database, view) else { return vec![false; view.columns.len()] };
+    let Some(simple) = SimpleView::of_updatable(database, view) else {
+        return vec![false; view.columns.len()];
+    };
     let below = database.views.get(&simple.base).map(|base| updatable_columns(database, base));
     simple
         .columns
