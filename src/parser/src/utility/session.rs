@@ -198,7 +198,7 @@ impl Cursor<'_> {
             "search_path" => {
                 Ok(Some(values.iter().map(|value| quote_ident(value)).collect::<Vec<_>>().join(", ")))
             }
-            "datestyle" => Ok(Some(values.join(", "))),
+            "datestyle" | "restrict_nonsystem_relation_kind" => Ok(Some(values.join(", "))),
             _ if values.len() == 1 => Ok(values.pop()),
             _ => Err(Error::new(
                 SqlState::INVALID_PARAMETER_VALUE,
