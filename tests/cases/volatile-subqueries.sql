@@ -22,3 +22,11 @@ SELECT array_agg(DISTINCT a + (SELECT drawn()) ORDER BY a + (SELECT drawn())) FR
 SELECT sum(a + (SELECT drawn())) FROM t GROUP BY a ORDER BY sum(a + (SELECT drawn()));
 SELECT currval('s');
 SELECT GROUPING(a + (SELECT drawn())) FROM t GROUP BY ROLLUP (a + (SELECT drawn())) ORDER BY 1;
+\echo several query levels
+SELECT setval('s', 200);
+SELECT count(DISTINCT n) FROM (SELECT (SELECT nextval('s')) n UNION ALL SELECT (SELECT nextval('s'))) u;
+SELECT a = b FROM (SELECT (SELECT nextval('s')) a) x, (SELECT (SELECT nextval('s')) b) y;
+WITH x AS (SELECT (SELECT nextval('s')) a), y AS (SELECT (SELECT nextval('s')) b) SELECT a = b FROM x, y;
+CREATE VIEW next_number AS SELECT (SELECT nextval('s')) n;
+SELECT x.n = y.n FROM next_number x, next_number y;
+SELECT currval('s');

@@ -30,6 +30,8 @@ pub struct Analyzer<'a> {
     pub(super) ctes: Vec<Cte>,
     /// The names that the plan has for relations.
     pub(super) qualifiers: UniqueNames,
+    /// The volatile scalar subqueries of all query levels so far.
+    pub(super) volatile_subqueries: Vec<LogicalPlan>,
     /// The target of a write, if it is the next relation of the FROM clause.
     pub(super) target: Option<&'a WriteTarget>,
     /// The relations that are locked in the next query.
@@ -96,6 +98,7 @@ impl<'a> Analyzer<'a> {
             outer: Vec::new(),
             ctes: Vec::new(),
             qualifiers: UniqueNames::default(),
+            volatile_subqueries: Vec::new(),
             target: None,
             next_locked: Locked::default(),
             passed_scans: Vec::new(),

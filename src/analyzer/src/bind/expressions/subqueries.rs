@@ -140,10 +140,10 @@ impl Analyzer<'_> {
         if is_in_window || quiver_exec::is_repeatable(&plan) || !plan.all_out_ref_exprs().is_empty() {
             return Ok(subquery_forms::value(plan));
         }
-        if self.scope.volatile_subqueries.contains(&plan) {
+        if self.volatile_subqueries.contains(&plan) {
             return Ok(subquery_forms::value(alias(plan, self.qualifier("subquery"))?));
         }
-        self.scope.volatile_subqueries.push(plan.clone());
+        self.volatile_subqueries.push(plan.clone());
         Ok(subquery_forms::value(plan))
     }
 

@@ -239,8 +239,6 @@ pub(in crate::bind) struct Scope {
     pub passed_aggregates: Vec<(Column, Expr)>,
     /// The subqueries that its clauses may share, as they are written and as they are planned.
     pub subqueries: Vec<(Query, AnalyzedQuery)>,
-    /// Its volatile scalar subqueries so far.
-    pub volatile_subqueries: Vec<datafusion::logical_expr::LogicalPlan>,
     /// The relations whose rows it locks.
     pub locked: Locked,
     /// The scans of these that no node of the plan locks yet.
@@ -272,7 +270,6 @@ impl Default for Scope {
             has: Calls::default(),
             passed_aggregates: Vec::new(),
             subqueries: Vec::new(),
-            volatile_subqueries: Vec::new(),
             locked: Locked::default(),
             locked_scans: Vec::new(),
             whole_rows: WholeRows::default(),

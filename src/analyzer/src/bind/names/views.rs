@@ -33,15 +33,18 @@ impl Analyzer<'_> {
         let mut binder = self.binder.for_view(view);
         binder.extensions = parsed[0].extensions.clone();
         let rows;
-        (rows, self.qualifiers, self.passed_scans) = binder.or_with_untyped_columns(|binder| {
-            let mut inside = Analyzer {
-                qualifiers: self.qualifiers.clone(),
-                next_locked: locked.clone(),
-                is_stored: true,
-                ..Analyzer::new(binder)
-            };
-            Ok((inside.query(query, Untyped::AsText)?, inside.qualifiers, inside.passed_scans))
-        })?;
+        (rows, self.qualifiers, self.volatile_subqueries, self.passed_scans) = binder
+            .or_with_untyped_columns(|binder| {
+                let mut inside = Analyzer {
+                    qualifiers: self.qualifiers.clone(),
+                    volatile_subqueries: self.volatile_subqueries.clone(),
+                    next_locked: locked.clone(),
+                    is_stored: true,
+                    ..Analyzer::new(binder)
+                };
+                let rows = inside.query(query, Untyped::AsText)?;
+                Ok((rows, inside.qualifiers, inside.volatile_subqueries, inside.passed_scans))
+            })?;
         // In a view of a released version, `current_time` is a `time`.
         let is_time = |(at, (_, ty)): (usize, &(String, SqlType))| {
             let is_zoned = at < rows.names.len() && matches!(rows.type_at(at), SqlType::Timetz(_));

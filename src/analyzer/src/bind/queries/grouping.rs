@@ -151,7 +151,7 @@ impl Analyzer<'_> {
         }
         // A part that reads columns is grouped if it repeats a key, although their volatile subqueries have different names.
         // The arguments of an aggregate are computed apart from the keys.
-        if !self.scope.volatile_subqueries.is_empty() {
+        if !self.volatile_subqueries.is_empty() {
             for expr in targets.iter_mut().chain(&mut having) {
                 replace(expr, |part| {
                     if is_aggregate(part) {
