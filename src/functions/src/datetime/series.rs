@@ -163,7 +163,11 @@ impl Series {
     pub fn take_items(&mut self) -> Result<ArrayRef> {
         let items: ArrayRef = match &mut self.rows {
             Rows::Integers(it) => Arc::new(Int64Array::from(std::mem::take(&mut it.items))),
-            Rows::Times(it) => Arc::new(TimestampMicrosecondArray::from(std::mem::take(&mut it.items))),
+            Rows::Times(it) => {
+                // Arrow's cast to a type with a zone would make NULLs of infinite and very late times.
+                let items = TimestampMicrosecondArray::from(std::mem::take(&mut it.items));
+                return Ok(Arc::new(items.with_data_type(self.item.arrow_type())));
+            }
             Rows::Numerics(it) => {
                 let mut items = std::mem::take(&mut it.items).into_iter();
                 return NumericBuilder::collect(&self.item, items.len(), |_| Ok(items.next()));
