@@ -27,3 +27,8 @@ SELECT count(*), count(*) FILTER (WHERE g = o * 0.5) FROM generate_series(0.5, 4
 SELECT count(*), max(g) FROM t, generate_series(timestamptz '2020-01-31', timestamptz '2020-01-31' + n * interval '20 days', interval '1 month') g WHERE id = 2;
 SELECT generate_series(9223372036854775806, 9223372036854775807, n) FROM t WHERE id = 5;
 SELECT generate_series(1, 5, n) FROM t WHERE id = 4;
+-- Times with a zone may be infinite, or later than Arrow's calendar reaches.
+SELECT generate_series(timestamptz 'infinity', 'infinity', '1 day') LIMIT 1;
+SELECT generate_series(timestamptz '280000-01-01', '280000-01-02', '1 day');
+-- The first rows of a table are read in rounds, whose series come in pieces too.
+SELECT count(*) FROM (SELECT id, generate_series(1, n * 10000000000) FROM t LIMIT 2) s;

@@ -25,9 +25,7 @@ use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, reset_plan_states};
 use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, execute_stream,
-};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
@@ -99,7 +97,7 @@ pub(crate) struct TopKRoundsExec {
     /// The most candidates that cost less than the complete plan.
     limit: usize,
     widen: Widen,
-    execute_complete: Execute,
+    execute_plan: Execute,
     /// The executions that are still to begin with the complete plan.
     skips: Arc<AtomicU32>,
     /// Set if this execution's rounds have failed inline, so that its stream need not repeat them.
@@ -115,7 +113,7 @@ impl TopKRoundsExec {
         k: usize,
         limit: usize,
         widen: Widen,
-        execute_complete: Execute,
+        execute_plan: Execute,
     ) -> TopKRoundsExec {
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(complete.schema()),
@@ -133,7 +131,7 @@ impl TopKRoundsExec {
             search,
             limit,
             widen,
-            execute_complete,
+            execute_plan,
             skips,
             has_failed,
             properties,
@@ -194,7 +192,7 @@ impl TopKRoundsExec {
                 (rows, found) = (Vec::new(), 0);
                 memory.free();
             }
-            let mut rest = execute_stream(plan, task.clone())?;
+            let mut rest = (self.execute_plan)(plan, task.clone())?;
             while let Some(batch) = rest.try_next().await? {
                 memory.try_grow(batch.get_array_memory_size())?;
                 found += batch.num_rows();
@@ -211,7 +209,7 @@ impl TopKRoundsExec {
         }
         drop((rows, memory));
         self.tried.lock().push("complete plan".to_owned());
-        Ok((self.execute_complete)(self.complete, task)?.boxed())
+        Ok((self.execute_plan)(self.complete, task)?.boxed())
     }
 
     fn first_round(&self) -> (Plan, usize) {
@@ -275,7 +273,7 @@ impl ExecutionPlan for TopKRoundsExec {
         Ok(Arc::new(TopKRoundsExec {
             skips,
             has_failed,
-            ..TopKRoundsExec::new(children, self.k, self.limit, self.widen, self.execute_complete)
+            ..TopKRoundsExec::new(children, self.k, self.limit, self.widen, self.execute_plan)
                 .resuming(self.page, self.search.clone())
         }))
     }
