@@ -1,6 +1,7 @@
 //! The scan operator, which reads a table or looks rows up by key. Reading blocks, so it runs on blocking threads and passes
 //! batches through a bounded channel.
 
+pub(crate) mod constant_widths;
 pub(crate) mod filter;
 mod in_order;
 pub(crate) mod index_conditions;

@@ -3,12 +3,13 @@
 
 use super::row_counts::{MANY_ROWS, rows_read, statistics};
 use super::stand_in::as_planned;
-use super::widths::{generator, long_value_bytes};
+use super::widths::long_value_bytes;
 use crate::expressions::large_constant::LargeConstant;
 use crate::expressions::params::Param;
 use crate::operators::apply::LateralApplyExec;
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
+use crate::scan::constant_widths::generator;
 use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
 use crate::short_circuit::makes_long_value;
 use arrow::array::{Array, AsArray};

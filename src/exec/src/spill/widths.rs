@@ -1,20 +1,17 @@
 //! Estimates the size of the rows that an operator returns, and of those in a batch.
 
-use super::copied_constants::{Copies, Unknown};
 use super::stand_in::as_planned;
-use crate::expressions::params::Param;
 use crate::operators::fetch_columns::FetchColumnsExec;
 use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
+use crate::scan::constant_widths::{Copies, Unknown, generated_bytes, generator};
 use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
-use arrow::array::{AsArray, RecordBatch};
-use arrow::datatypes::{DataType, Int32Type, Schema};
-use datafusion::common::ScalarValue;
+use arrow::array::RecordBatch;
+use arrow::datatypes::{DataType, Schema};
 use datafusion::common::tree_node::TreeNode;
-use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::ScalarFunctionExpr;
-use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -22,11 +19,6 @@ use quiver_base::{array_bytes, batch_bytes};
 use quiver_functions::RowSizes;
 use quiver_functions::pgvector::VECTOR_VIEW;
 use std::sync::Arc;
-
-/// The assumed length of a text that is repeated.
-const REPEATED_BYTES: usize = 32;
-/// No value is longer.
-const VALUE_BYTES_MAX: usize = 1 << 30;
 
 /// The bytes of a row, if each value of varying length has `varying` of them.
 pub(crate) fn row_bytes(schema: &Schema, varying: usize) -> usize {
@@ -127,53 +119,6 @@ fn varying_bytes(ty: &DataType, value: &Expression) -> usize {
     let copies = Copies::of(value, Unknown::Nothing);
     // A constant list is usually unnested next, so its length says nothing about the rows above.
     generated_bytes(value).max(if ty.is_nested() { copies.while_computed() } else { copies.as_column() })
-}
-
-/// The length that a value gets from the constants in its expression, as opposed to the columns.
-pub(super) fn generated_bytes(value: &Expression) -> usize {
-    if let Some(constant) = value.downcast_ref::<Literal>().map(Literal::value) {
-        return constant.try_as_str().flatten().map_or(0, str::len);
-    }
-    let call = value.downcast_ref::<ScalarFunctionExpr>();
-    // Most functions only look something up in a long constant.
-    let copies_constants = call.is_some_and(|it| it.name().starts_with("concat"))
-        || value.downcast_ref::<BinaryExpr>().is_some_and(|it| *it.op() == Operator::StringConcat);
-    let inputs = value.children().into_iter().filter(|it| copies_constants || !it.is::<Literal>());
-    let inputs = inputs.map(generated_bytes).max().unwrap_or(0);
-    let Some((item_bytes, count)) = generator(value) else { return inputs };
-    let count = known_count(count).unwrap_or(1);
-    let repeated = if call.is_some_and(|it| it.name().ends_with("pad")) { 0 } else { inputs };
-    count.saturating_mul(item_bytes.max(repeated)).min(VALUE_BYTES_MAX)
-}
-
-/// For a call that makes a value of a requested length, the assumed bytes of an item and the number of items.
-pub(super) fn generator(value: &Expression) -> Option<(usize, &Expression)> {
-    let call = value.downcast_ref::<ScalarFunctionExpr>()?;
-    let item_bytes = match call.name() {
-        "repeat" => REPEATED_BYTES,
-        "array_fill" => size_of::<f64>(),
-        "lpad" | "rpad" => 1,
-        _ => return None,
-    };
-    Some((item_bytes, call.args().get(1)?))
-}
-
-/// The value of a constant or a parameter, also inside a cast or an array.
-fn known_count(count: &Expression) -> Option<usize> {
-    let value = match (count.downcast_ref::<Literal>(), count.children().as_slice()) {
-        (Some(constant), _) => constant.value().clone(),
-        (None, [only]) => return known_count(only),
-        (None, _) => Param::of(count)?.value().ok()?,
-    };
-    match value {
-        ScalarValue::Int16(count) => count?.try_into().ok(),
-        ScalarValue::Int32(count) => count?.try_into().ok(),
-        ScalarValue::Int64(count) => count?.try_into().ok(),
-        ScalarValue::List(list) => {
-            list.values().as_primitive_opt::<Int32Type>()?.iter().next()??.try_into().ok()
-        }
-        _ => None,
-    }
 }
 
 /// The projections of a plan that compute long values, or that may do so for some values of its parameters.
