@@ -200,6 +200,14 @@ DIGITS = sum(len(str(id)) for id in BODIES)
         ),
         (f"SELECT sum(octet_length(%s || id)) FROM {NUMBERS}", ROWS * LONG + DIGITS),
         (f"SELECT octet_length(%s || id) FROM {NUMBERS}", LONG + 1),
+        ("SELECT id FROM t ORDER BY octet_length(%s || id) DESC, id", 1000),
+        ("SELECT id FROM t ORDER BY octet_length(%s || id) DESC, id LIMIT 1", 1000),
+        ("SELECT id FROM t ORDER BY octet_length(%s || id) DESC, id LIMIT 2000", 1000),
+        ("SELECT id FROM t WHERE id <= 1000 ORDER BY %s || id DESC", 999),
+        ("SELECT id FROM generate_series(1, 1000) id ORDER BY octet_length(%s || id) DESC, id", 1000),
+        ("SELECT sum(octet_length(%s || id)) OVER () FROM t", ROWS * LONG + DIGITS),
+        ("SELECT count(*) OVER (PARTITION BY octet_length(%s || id)) FROM t ORDER BY id", 9),
+        ("SELECT rank() OVER (ORDER BY octet_length(%s || id)) FROM t ORDER BY id DESC", 1000),
         (
             "SELECT sum(octet_length((SELECT %s || n FROM t WHERE id = 1) || id)) FROM t",
             ROWS * (LONG + 4) + DIGITS,
@@ -216,6 +224,18 @@ def test_a_long_constant_is_copied_for_a_few_rows_at_a_time(limited, db, query, 
     for _ in range(2):
         assert db.execute(query, ["x" * LONG], prepare=True).fetchone() == (answer,)
     assert peak_megabytes(limited) - before < 200
+
+
+@pytest.mark.parametrize("items", ["unnest(a)", "generate_series(a[1], a[10000])"])
+def test_the_items_of_long_arrays_are_joined_in_parts(db, items):
+    with db.transaction(force_rollback=True):
+        db.execute(
+            """CREATE TABLE lists AS SELECT array(SELECT generate_series(g * 10000, g * 10000 + 9999)) AS a
+            FROM generate_series(0, 29) g"""
+        )
+        side = f"(SELECT {items} AS x FROM lists)"
+        found = db.execute(f"SELECT count(*), sum(x) FROM {side} l JOIN {side} r USING (x)").fetchone()
+        assert found == (300_000, sum(range(300_000)))
 
 
 @pytest.mark.parametrize(

@@ -102,13 +102,11 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
             let named = |batch| named(batch, plan.schema());
             branches.map(|found| found.into_iter().flatten().map(named).collect()).transpose()
         }
-        Role::Sorts if let Some(sort) = plan.downcast_ref::<SortExec>() => {
-            sorted(sort.input(), sort.expr(), sort.fetch(), run)
-        }
+        Role::Sorts if let Some(sort) = plan.downcast_ref::<SortExec>() => sorted(plan, sort.expr(), run),
         Role::Sorts if let Some(merge) = plan.downcast_ref::<SortPreservingMergeExec>() => {
             match sorts(plan) {
                 true => handed_on(),
-                false => sorted(merge.input(), merge.expr(), merge.fetch(), run),
+                false => sorted(plan, merge.expr(), run),
             }
         }
         Role::Limits if let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() => {
@@ -166,6 +164,9 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         let found = concat_batches(&input.schema(), &found)?;
         if found.num_rows() == 0 {
             return Ok(Some(Vec::new()));
+        }
+        if copies_too_much(plan.as_ref(), found.num_rows()) {
+            return Ok(None);
         }
         let Some(calls) = calls_of(plan)? else { return over(vec![found], plan, run) };
         let partitions = KeyChanges::of(windows[0].partition_by().to_vec()).starts(&found)?;
@@ -257,14 +258,13 @@ fn filtered(filter: &FilterExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch
 }
 
 /// Sorts a few rows, such as those that a lookup finds or that an index returns in order.
-fn sorted(
-    input: &Arc<dyn ExecutionPlan>,
-    order: &LexOrdering,
-    fetch: Option<usize>,
-    run: &Run<'_>,
-) -> Result<Option<Vec<RecordBatch>>> {
+fn sorted(sort: &Plan, order: &LexOrdering, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+    let input = sort.children()[0];
     let Some(found) = rows(input, run)? else { return Ok(None) };
-    Ok(Some(vec![sort_batch(&concat_batches(&input.schema(), &found)?, order, fetch)?]))
+    if copies_too_much(sort.as_ref(), found.iter().map(RecordBatch::num_rows).sum()) {
+        return Ok(None);
+    }
+    Ok(Some(vec![sort_batch(&concat_batches(&input.schema(), &found)?, order, sort.fetch())?]))
 }
 
 /// Runs an aggregate over a few rows.

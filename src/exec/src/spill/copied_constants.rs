@@ -2,7 +2,7 @@
 
 use super::small_batches;
 use crate::context::BATCH_ROWS;
-use crate::plan_nodes::{Expression, Plan};
+use crate::plan_nodes::{Expression, Plan, Role, role, windows_of};
 use crate::scan::constant_widths::{Copies, Unknown, fitting_rows};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -11,6 +11,7 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
 
 /// A plan leaves the inline executor or gets further operators only for larger copies. A full batch of a usual query vector is smaller.
 const UNCUT_BYTES_MAX: usize = 64 << 20;
@@ -47,17 +48,25 @@ pub(crate) fn copies_too_much(operator: &dyn ExecutionPlan, rows: usize) -> bool
     rows > UNMEASURED_ROWS_MAX && exceeds_limit(operator, rows, Unknown::Nothing)
 }
 
+/// Whether an operator may copy too much for a full batch in this run, in which its subqueries have no values yet.
+pub(super) fn needs_small_batches(operator: &dyn ExecutionPlan) -> bool {
+    let at_most = |expr: &Expression| Copies::of(expr, Unknown::Subqueries).while_computed();
+    summed(operator, at_most) > UNCUT_BYTES_MAX / BATCH_ROWS
+}
+
 /// An operator whose inputs come in small batches, if it may copy long constants.
 pub(super) fn with_small_inputs(plan: Plan) -> Result<Transformed<Plan>> {
     let computes = plan.is::<ProjectionExec>()
         || plan.is::<FilterExec>()
         || plan.is::<HashJoinExec>()
         || plan.is::<NestedLoopJoinExec>()
+        || plan.is::<RepartitionExec>()
+        || role(&plan) == Role::Sorts
+        || windows_of(&plan).is_some()
         || plan
             .downcast_ref::<AggregateExec>()
             .is_some_and(|it| it.mode().input_mode() == AggregateInputMode::Raw);
-    let at_most = |expr: &Expression| Copies::of(expr, Unknown::Subqueries).while_computed();
-    if !computes || summed(plan.as_ref(), at_most) <= UNCUT_BYTES_MAX / BATCH_ROWS {
+    if !computes || !needs_small_batches(plan.as_ref()) {
         return Ok(Transformed::no(plan));
     }
     let operator = plan.clone();

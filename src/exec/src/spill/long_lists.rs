@@ -1,11 +1,13 @@
 //! Cuts the input of an unnest, so that the rows that it makes at once are few. DataFusion's operator unnests all items of a row
 //! together, and copies the row's other columns for each item. A row with long lists therefore becomes several rows with slices of them.
+//!
+//! The items are often much narrower than the rows that have them, so the plan below an unnest runs with a batch size of its own.
 
 pub(crate) mod series;
 
 use super::stand_in::{Batches, Partition, StandInExec};
 use crate::memory::budget_of;
-use crate::plan_nodes::Plan;
+use crate::plan_nodes::{Plan, SMALL_BATCHES};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::DataType;
@@ -35,9 +37,17 @@ pub(crate) fn list_columns(unnest: &UnnestExec) -> Option<Vec<usize>> {
 /// The input of an unnest, with its long lists cut. `None` if the operator has lists of another kind.
 pub(super) fn cut_input(unnest: &UnnestExec) -> Option<Plan> {
     let lists: Arc<[usize]> = list_columns(unnest)?.into();
-    let input = series::input_in_pieces(unnest).unwrap_or_else(|| unnest.input().clone());
-    let input = Arc::new(CooperativeExec::new(input));
-    Some(StandInExec::over(input, move |partition| Ok(rows(partition, lists.clone()))))
+    let cut = move |partition: Partition| -> Result<Batches> { Ok(rows(partition, lists.clone())) };
+    Some(match series::input_in_pieces(unnest) {
+        // The pieces of a series must have the batch size of the items, so their operator fits its own input.
+        Some(pieces) => StandInExec::over(Arc::new(CooperativeExec::new(pieces)), cut),
+        None => StandInExec::fitting_input(Arc::new(CooperativeExec::new(unnest.input().clone())), cut),
+    })
+}
+
+/// Whether an operator is an unnest over [`cut_input`].
+pub(super) fn is_fitted_unnest(plan: &Plan) -> bool {
+    plan.downcast_ref::<UnnestExec>().is_some_and(|unnest| unnest.input().name() == SMALL_BATCHES)
 }
 
 /// About the bytes of the rows that an unnest makes of a batch.

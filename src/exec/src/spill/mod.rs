@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
 //! | `collected_values.rs` | finds the joins that copy the results of collecting aggregates |
-//! | `computed_keys.rs` | computes the keys of a sort with a limit only once |
+//! | `computed_keys.rs` | computes the keys of a sort only once |
 //! | `copied_constants.rs` | keeps the batches of expressions that copy a long constant small |
 //! | `expansions.rs` | estimates the rows of unnests and lateral joins |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
@@ -136,12 +136,15 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         }
         if let Some(sort) = plan.downcast_ref::<SortExec>()
             && let Some(rows) = sort.fetch().filter(|rows| *rows > BATCH_ROWS_MIN)
-            && (bytes(rows.min(rows_read(sort.input())), &plan) > limit_bytes / TOP_ROWS_SHARE
+            && let row_bytes = output_bytes(&plan) + copied_constants::copied_bytes(sort)
+            && (rows.min(rows_read(sort.input())).saturating_mul(row_bytes) > limit_bytes / TOP_ROWS_SHARE
                 || rows > HEAP_ROWS_MAX && rows_sorted(sort.input()) / SORTED_PER_KEPT_ROW <= rows)
         {
             let whole = SortExec::new(sort.expr().clone(), sort.input().clone())
                 .with_preserve_partitioning(sort.preserve_partitioning());
-            return Ok(Transformed::yes(Arc::new(LocalLimitExec::new(Arc::new(whole), rows)) as Plan));
+            let whole: Plan = Arc::new(whole);
+            let whole = computed_keys::in_place_of(&whole)?.unwrap_or(whole);
+            return Ok(Transformed::yes(Arc::new(LocalLimitExec::new(whole, rows)) as Plan));
         }
         if let Some(sort) = computed_keys::in_place_of(&plan)? {
             return Ok(Transformed::yes(sort));
@@ -178,13 +181,17 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
 
 /// Runs a plan that an operator starts by itself, as for an outer row or a step of a recursion. Such a plan is fitted only now.
 pub(crate) fn execute(plan: Plan, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    let plan = within_memory(plan, budget_of(task.memory_pool()).spill_limit_bytes())?.data;
+    let task = with_fitting_batches(&plan, task);
+    execute_stream(plan, task)
+}
+
+/// The task for a part of a run, with smaller batches if the rows of that part call for them.
+fn with_fitting_batches(plan: &Plan, task: Arc<TaskContext>) -> Arc<TaskContext> {
     let (config, limit_bytes) = (task.session_config(), budget_of(task.memory_pool()).spill_limit_bytes());
-    let plan = within_memory(plan, limit_bytes)?.data;
-    match batch_rows(&plan, limit_bytes, config.target_partitions()) {
-        rows if rows < config.batch_size() => {
-            execute_stream(plan, with_config(&task, config.clone().with_batch_size(rows)))
-        }
-        _ => execute_stream(plan, task),
+    match batch_rows(plan, limit_bytes, config.target_partitions()) {
+        rows if rows < config.batch_size() => with_config(&task, config.clone().with_batch_size(rows)),
+        _ => task,
     }
 }
 
@@ -231,9 +238,14 @@ fn has_uncut_series(plan: &Plan) -> bool {
 }
 
 fn widest_held_row(plan: &Plan) -> usize {
+    let streamed = || output_bytes(plan) / STREAMED_FACTOR;
+    // The rows that it reads have a batch size of their own, so it counts as a source.
+    if long_lists::is_fitted_unnest(plan) {
+        return streamed();
+    }
     let holds_rows = match plan.downcast_ref::<AggregateExec>() {
         Some(aggregate) => !aggregate.group_expr().is_empty(),
-        None if plan.is::<SortExec>() => plan.fetch().is_none(),
+        None if as_planned(plan).is::<SortExec>() => as_planned(plan).fetch().is_none(),
         None => {
             role(plan) == Role::Joins || [LOCK_ROWS, SHARED_QUERY, SPILLING_AGGREGATE].contains(&plan.name())
         }
@@ -242,9 +254,38 @@ fn widest_held_row(plan: &Plan) -> usize {
         let own = if holds_rows { output_bytes(input) } else { 0 };
         own.max(widest_held_row(input))
     };
-    let streamed = || output_bytes(plan) / STREAMED_FACTOR;
     let below = plan.children().into_iter().map(of_input).max().unwrap_or_else(streamed);
     // A join tests its condition on a batch of pairs, however small the batches of its inputs are.
     let copied = if role(plan) == Role::Joins { copied_constants::copied_bytes(plan.as_ref()) } else { 0 };
     below.max(copied).max(computed_bytes(plan) / STREAMED_FACTOR)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+    use crate::plan_nodes::Expression;
+    use arrow::datatypes::{Field, Schema};
+    use datafusion::common::UnnestOptions;
+    use datafusion::physical_expr::expressions::Column;
+    use datafusion::physical_plan::empty::EmptyExec;
+    use datafusion::physical_plan::projection::ProjectionExec;
+    use datafusion::physical_plan::unnest::{ListUnnest, UnnestExec};
+
+    #[test]
+    fn narrow_items_of_wide_rows_come_in_full_batches() {
+        const LIMIT_BYTES: usize = 128 << 20;
+        let wide = Schema::new(vec![
+            Field::new("a", DataType::new_list(DataType::Int32, true), true),
+            Field::new("b", DataType::FixedSizeBinary(40_000), true),
+        ]);
+        let lists = vec![(Arc::new(Column::new("a", 0)) as Expression, "a".to_owned())];
+        let lists = ProjectionExec::try_new(lists, Arc::new(EmptyExec::new(Arc::new(wide)))).unwrap();
+        let items = Arc::new(Schema::new(vec![Field::new("a", DataType::Int32, true)]));
+        let columns = vec![ListUnnest { index_in_input_schema: 0, depth: 1 }];
+        let unnest = UnnestExec::new(Arc::new(lists), columns, Vec::new(), items, UnnestOptions::default());
+        let fitted = within_memory(Arc::new(unnest.unwrap()), LIMIT_BYTES).unwrap().data;
+        assert_eq!(batch_rows(&fitted, LIMIT_BYTES, 2), BATCH_ROWS);
+        assert!(batch_rows(fitted.children()[0], LIMIT_BYTES, 2) < 100);
+    }
 }

@@ -21,6 +21,8 @@ const HASH_ENTRY_BYTES: usize = 32;
 const PARTS: usize = 32;
 /// A part is written in pieces of this size, unless the buffers of all parts would then take too much of the operator's memory.
 const PIECE_BYTES: usize = 512 << 10;
+/// Small batches are gathered until they have so many rows or the size of a piece, because each division makes a batch for every part.
+const DIVIDED_ROWS_MIN: usize = 2_048;
 
 /// Divides the inputs of one execution of an operator.
 #[derive(Clone)]
@@ -59,6 +61,34 @@ impl Part {
     }
 }
 
+/// Rows that wait to be divided, with the hashes of their keys.
+#[derive(Default)]
+struct Gathered {
+    batches: Vec<RecordBatch>,
+    hashes: Vec<u64>,
+    bytes: usize,
+}
+
+impl Gathered {
+    /// Adds each row to its part, and writes the parts that then have a whole piece.
+    fn add_to(self, parts: &mut [Part], piece_bytes: usize) -> Result<()> {
+        let Some(first) = self.batches.first() else { return Ok(()) };
+        let batch = concat_batches(first.schema_ref(), &self.batches)?;
+        let mut positions = vec![Vec::new(); PARTS];
+        self.hashes.iter().zip(0u32..).for_each(|(hash, row)| positions[*hash as usize % PARTS].push(row));
+        for (part, positions) in parts.iter_mut().zip(positions).filter(|(_, it)| !it.is_empty()) {
+            let rows = take_record_batch(&batch, &UInt32Array::from(positions))?;
+            let rows = with_compact_views(&rows).map_err(to_datafusion)?;
+            part.unwritten_bytes += rows.get_array_memory_size().max(batch_bytes(&rows));
+            part.unwritten.push(rows);
+            if part.unwritten_bytes >= piece_bytes {
+                part.write()?;
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Divider {
     /// Reads an input until it has ended or is too large. Returns all its rows, and whether they fit in memory.
     pub(super) async fn measured(&self, mut input: Batches) -> Result<(Batches, bool)> {
@@ -86,24 +116,24 @@ impl Divider {
             Part { written, rows: 0, unwritten: Vec::new(), unwritten_bytes: 0 }
         };
         let mut parts: Vec<Part> = (0..PARTS).map(new_part).collect();
+        let (piece_bytes, mut gathered) = (PIECE_BYTES.min(self.bytes_max / PARTS), Gathered::default());
         while let Some(batch) = input.try_next().await? {
             statement.check_cancel().map_err(to_datafusion)?;
+            // The keys are computed before the rows are gathered, because a batch may have been cut for their sake.
             let values = keys.iter().map(|key| key.evaluate(&batch)?.into_array(batch.num_rows()));
-            let (mut hashes, mut positions) = (vec![0; batch.num_rows()], vec![Vec::new(); PARTS]);
-            create_hashes(&values.collect::<Result<Vec<_>>>()?, &hasher, &mut hashes)?;
-            hashes.iter().zip(0u32..).for_each(|(hash, row)| positions[*hash as usize % PARTS].push(row));
-            for (part, positions) in parts.iter_mut().zip(positions).filter(|(_, it)| !it.is_empty()) {
-                let rows = take_record_batch(&batch, &UInt32Array::from(positions))?;
-                let rows = with_compact_views(&rows).map_err(to_datafusion)?;
-                part.unwritten_bytes += rows.get_array_memory_size().max(batch_bytes(&rows));
-                part.unwritten.push(rows);
-                if part.unwritten_bytes >= PIECE_BYTES.min(self.bytes_max / PARTS) {
-                    part.write()?;
-                }
+            let first = gathered.hashes.len();
+            gathered.hashes.resize(first + batch.num_rows(), 0);
+            create_hashes(&values.collect::<Result<Vec<_>>>()?, &hasher, &mut gathered.hashes[first..])?;
+            // A few rows may keep the buffers of many alive.
+            gathered.bytes += batch.get_array_memory_size().max(batch_bytes(&batch));
+            gathered.batches.push(batch);
+            if gathered.hashes.len() >= DIVIDED_ROWS_MIN || gathered.bytes >= piece_bytes {
+                std::mem::take(&mut gathered).add_to(&mut parts, piece_bytes)?;
             }
             // Files are always ready, so nothing else would let other tasks run.
             tokio::task::coop::consume_budget().await;
         }
+        gathered.add_to(&mut parts, piece_bytes)?;
         for part in &mut parts {
             part.write()?;
             self.metrics.spill_file_count.add(part.written.has_spilled().into());

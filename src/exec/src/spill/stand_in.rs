@@ -1,6 +1,7 @@
 //! The operator that takes the place of a planned one, such as a window. It has the plan's inputs and promises, and computes each
 //! partition by a method that needs less memory or time.
 
+use super::with_fitting_batches;
 use crate::plan_nodes::{Expression, Plan, SMALL_BATCHES, SPILLING_AGGREGATE, SPILLING_WINDOW, windows_of};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::Statistics;
@@ -39,6 +40,8 @@ pub(super) struct Partition {
 pub(super) struct StandInExec {
     planned: Plan,
     method: Arc<dyn Fn(Partition) -> Result<Batches> + Send + Sync>,
+    /// Whether the input runs with a batch size for its own rows, which may be much wider than those above.
+    fits_input: bool,
     metrics: ExecutionPlanMetricsSet,
 }
 
@@ -49,7 +52,17 @@ impl StandInExec {
         planned: Plan,
         method: impl Fn(Partition) -> Result<Batches> + Send + Sync + 'static,
     ) -> Plan {
-        Arc::new(StandInExec { planned, method: Arc::new(method), metrics: ExecutionPlanMetricsSet::new() })
+        let (method, metrics) = (Arc::new(method), ExecutionPlanMetricsSet::new());
+        Arc::new(StandInExec { planned, method, fits_input: false, metrics })
+    }
+
+    /// As [`Self::over`], but the input gets smaller batches than the operators above if its rows are wider.
+    pub(super) fn fitting_input(
+        planned: Plan,
+        method: impl Fn(Partition) -> Result<Batches> + Send + Sync + 'static,
+    ) -> Plan {
+        let (method, metrics) = (Arc::new(method), ExecutionPlanMetricsSet::new());
+        Arc::new(StandInExec { planned, method, fits_input: true, metrics })
     }
 }
 
@@ -97,6 +110,7 @@ impl ExecutionPlan for StandInExec {
         Ok(Arc::new(StandInExec {
             planned,
             method: self.method.clone(),
+            fits_input: self.fits_input,
             metrics: ExecutionPlanMetricsSet::new(),
         }))
     }
@@ -109,7 +123,11 @@ impl ExecutionPlan for StandInExec {
     }
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let input = self.children()[0].execute(partition, task.clone())?;
+        let of_input = match self.fits_input {
+            true => with_fitting_batches(&self.planned, task.clone()),
+            false => task.clone(),
+        };
+        let input = self.children()[0].execute(partition, of_input)?;
         let spills = SpillMetrics::new(&self.metrics, partition);
         let rows = (self.method)(Partition { planned: self.planned.clone(), input, task, spills })?;
         let measured = BaselineMetrics::new(&self.metrics, partition);

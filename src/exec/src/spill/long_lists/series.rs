@@ -130,7 +130,8 @@ pub(super) fn input_in_pieces(unnest: &UnnestExec) -> Option<Plan> {
     let planned =
         ProjectionExec::try_new_with_schema_metadata(columns.outputs.clone(), input.clone(), &columns.schema);
     let columns = Arc::new(columns);
-    Some(StandInExec::over(Arc::new(planned.ok()?), move |Partition { input, task, .. }: Partition| {
+    let planned: Plan = Arc::new(planned.ok()?);
+    Some(StandInExec::fitting_input(planned, move |Partition { input, task, .. }: Partition| {
         let (bytes_max, items_max) = (output_bytes_max(&task), task.session_config().batch_size());
         let columns = columns.clone();
         let pieces = input.map(move |batch| -> Result<_> {
