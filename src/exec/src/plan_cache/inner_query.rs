@@ -1,7 +1,8 @@
 //! The query that runs for each outer row. It is planned once if it has a generic plan, or once for each LIMIT and OFFSET that the outer
 //! rows give it. Its results are reused for equal values.
 
-use super::inner_rows::{Found, Known, PIECE_SHARE, in_pieces, joined, of_batched};
+use super::batched_rows::{Order, of_ended, resumed, streamed};
+use super::inner_rows::{Found, Known, PIECE_SHARE, in_pieces, joined};
 use super::repeated_values::Repeats;
 use super::slots::{expression_with_values, with_values};
 use super::{ReusablePlan, Reuse, can_run_again};
@@ -27,7 +28,7 @@ use futures::future::BoxFuture;
 use futures::future::try_join_all;
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use quiver_base::{RowStore, SqlState, batch_bytes, check_interrupts};
+use quiver_base::{Error, SqlState, batch_bytes, check_interrupts};
 use quiver_types::{from_datafusion, only_value, to_datafusion};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -41,6 +42,9 @@ const RUNS_WITHOUT_TASKS_MAX: usize = 64;
 
 /// The most bytes that those runs may find.
 const WITHOUT_TASKS_BYTES_MAX: usize = 1 << 20;
+
+/// The most bytes of a batched run that are stored if its rows can also be passed on as they arrive.
+const STORED_BYTES_MAX: usize = 8 << 20;
 
 /// A query keeps the plans for so many different values of its counts.
 const COUNTS_KEPT_MAX: usize = 32;
@@ -66,6 +70,8 @@ pub(crate) struct Template {
     state: SessionState,
     /// Whether runs with equal placeholder values may return different rows.
     is_volatile: bool,
+    /// Whether runs for single rows return the same rows as the batched form, in the same order. A join may order its pairs differently.
+    forms_agree: bool,
     /// The expressions of LIMIT and OFFSET that depend on the outer row. There are none if one of them is volatile.
     counts: Vec<Expr>,
     /// For the values of those counts, the plans that no run has at the moment; `None` if each run needs its own.
@@ -85,8 +91,11 @@ impl Template {
             Some(batched) => Repeats::of(&batched.plan, &apply.inner, &apply.names)?,
             None => Repeats::default(),
         };
+        let is_volatile = is_volatile(&apply.inner);
+        let has_join = apply.inner.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
         Ok(Template {
-            is_volatile: is_volatile(&apply.inner),
+            is_volatile,
+            forms_agree: !is_volatile && !has_join,
             inner: apply.inner.clone(),
             batched: apply.batched.clone(),
             repeats,
@@ -221,9 +230,10 @@ impl InnerRuns for Runs {
         }
         if self.template.batched.is_some() && !self.template.repeats.are_costly(bindings, rows) {
             // It reads no table and has one partition: it pauses only if it makes many rows.
-            let mut pieces = self.run_batched(bindings, rows).now_or_never().transpose()?.flatten();
-            let mut next = || pieces.as_mut()?.next().now_or_never()?;
-            return next().filter(|_| next().is_none()).transpose();
+            let pieces = self.run_batched(bindings, rows).now_or_never().transpose()?.flatten();
+            let Some(mut pieces) = pieces else { return Ok(None) };
+            let first = pieces.next().now_or_never().flatten();
+            return first.filter(|_| matches!(pieces.next().now_or_never(), Some(None))).transpose();
         }
         let Some(plan) = self.plan(&[]).now_or_never().transpose()?.flatten() else { return Ok(None) };
         let slices = slices_of(bindings, rows)
@@ -237,8 +247,16 @@ impl InnerRuns for Runs {
 
 impl Runs {
     async fn pieces(self: Arc<Self>, bindings: Vec<ArrayRef>, rows: usize) -> Result<Pieces> {
-        if let Some(pieces) = self.run_batched(&bindings, rows).await? {
-            return Ok(pieces);
+        let batched = self.run_batched(&bindings, rows).await?;
+        if let Some(pieces) = batched {
+            return Ok(resumed(pieces, move |error, row| {
+                if !self.template.forms_agree {
+                    return Err(error);
+                }
+                self.give_up_batches(from_datafusion(error))?;
+                let rest: Vec<ArrayRef> = bindings.iter().map(|it| it.slice(row, rows - row)).collect();
+                self.for_each_row(&rest, rows - row)
+            }));
         }
         self.known.lock().begin_batch();
         let plan = if rows == 0 || self.template.is_volatile { None } else { self.plan(&[]).await? };
@@ -372,23 +390,33 @@ impl Runs {
         };
         plan.bind(&[], &[]);
         outer.set(values.to_vec(), rows)?;
-        let found = self.stored(plan.restarted()?).await;
-        let found = found.and_then(|rows| of_batched(rows, &plan.plan.schema(), self.piece_bytes));
-        let pieces = match found.map_err(from_datafusion) {
-            // The inner rows of a single outer row may still fit.
-            Err(error) if TOO_MUCH_AT_ONCE.contains(&error.state()) => {
-                self.is_too_much_at_once.store(true, Ordering::Relaxed);
-                return Ok(None);
-            }
-            pieces => pieces.map_err(to_datafusion)?,
+        let pieces = match self.batched_pieces(plan.restarted()?).await {
+            Ok(Some(pieces)) => pieces,
+            Ok(None) => return Ok(None),
+            Err(error) => return self.give_up_batches(from_datafusion(error)).map(|()| None),
         };
-        outer.forget();
-        plan.forget_values();
-        self.template.plans_at_once.lock().push((plan, outer));
-        Ok(Some(pieces))
+        // The plan's slots and its outer rows are in use until its rows have ended.
+        let owner = self.template.clone();
+        let end = stream::once(async move {
+            outer.forget();
+            plan.forget_values();
+            owner.plans_at_once.lock().push((plan, outer));
+        });
+        Ok(Some(pieces.chain(end.filter_map(|()| std::future::ready(None))).boxed()))
     }
 
-    async fn stored(&self, plan: Arc<dyn ExecutionPlan>) -> Result<RowStore> {
+    /// Turns to runs for single rows after an error that they may not have, and returns any other error.
+    fn give_up_batches(&self, error: Error) -> Result<()> {
+        if !TOO_MUCH_AT_ONCE.contains(&error.state()) {
+            return Err(to_datafusion(error));
+        }
+        self.is_too_much_at_once.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Runs a batched plan until it has ended, or has found many rows that need not wait for the others. Returns `None` if only runs for
+    /// single rows can return those without waiting.
+    async fn batched_pieces(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Option<Pieces>> {
         let mut store = row_store(&self.task, "the rows of a lateral join");
         // Long outer rows have made the statement's batches small, but the items of their lists need not be long.
         let config = self.task.session_config();
@@ -396,12 +424,20 @@ impl Runs {
             true => with_config(&self.task, config.clone().with_batch_size(BATCH_ROWS)),
             false => self.task.clone(),
         };
-        let mut rows = spill::execute(plan, task)?;
+        let mut rows = spill::execute(plan.clone(), task)?;
         while let Some(batch) = rows.try_next().await? {
             check_interrupts().map_err(to_datafusion)?;
             store.push(batch).map_err(to_datafusion)?;
+            let is_large = store.bytes() > STORED_BYTES_MAX || store.has_spilled();
+            if is_large || store.bytes() > self.piece_bytes {
+                match Order::of(&plan) {
+                    Order::OfOuterRows => return Ok(Some(streamed(store, rows))),
+                    Order::WithinBranches if is_large && self.template.forms_agree => return Ok(None),
+                    _ => {}
+                }
+            }
         }
-        Ok(store)
+        of_ended(store, &plan.schema(), self.piece_bytes).map(Some)
     }
 
     /// Runs the query for one outer row, until it has ended or has found a piece of rows.

@@ -2,16 +2,13 @@
 //! large one is passed on in pieces while its query runs.
 
 use crate::operators::apply::{InnerRows, Pieces};
-use arrow::array::{AsArray, UInt32Array};
-use arrow::compute::{concat, concat_batches, take};
-use arrow::datatypes::{SchemaRef, UInt32Type};
+use arrow::compute::concat;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use quiver_base::{RowStore, batch_bytes, check_interrupts};
-use quiver_types::to_datafusion;
+use quiver_base::batch_bytes;
 use std::collections::HashMap;
 
 /// A piece of inner rows takes about this share of the memory limit. Several runs hold one each.
@@ -111,44 +108,4 @@ pub(super) fn in_pieces(results: BoxStream<'static, Result<Found>>, bytes_max: u
         if piece.is_empty() { Ok(None) } else { joined(&piece).map(|piece| Some((piece, batches))) }
     });
     pieces.boxed()
-}
-
-/// The rows of a run for many outer rows, whose last column is the number of the outer row. Rows that are out of order are sorted in
-/// memory.
-pub(super) fn of_batched(rows: RowStore, schema: &SchemaRef, bytes_max: usize) -> Result<Pieces> {
-    if rows.bytes() > bytes_max && ascend(&rows)? {
-        let pieces =
-            rows.into_batches().map(|batch| batch.map(|batch| numbered(&batch)).map_err(to_datafusion));
-        return Ok(stream::iter(pieces).boxed());
-    }
-    let _copy = rows.reserve_copy().map_err(to_datafusion)?;
-    let batches = rows.batches().collect::<quiver_base::Result<Vec<_>>>().map_err(to_datafusion)?;
-    let InnerRows { mut of, mut columns } = numbered(&concat_batches(schema, &batches)?);
-    if !of.is_sorted() {
-        let mut order: Vec<u32> = (0..of.len() as u32).collect();
-        order.sort_by_key(|at| of[*at as usize]);
-        let order = UInt32Array::from(order);
-        columns = columns.iter().map(|column| Ok(take(column, &order, None)?)).collect::<Result<_>>()?;
-        of.sort_unstable();
-    }
-    Ok(stream::iter([Ok(InnerRows { of, columns })]).boxed())
-}
-
-fn numbered(batch: &RecordBatch) -> InnerRows {
-    let mut columns = batch.columns().to_vec();
-    let of = columns.pop().map(|of| of.as_primitive::<UInt32Type>().values().to_vec());
-    InnerRows { of: of.unwrap_or_default(), columns }
-}
-
-fn ascend(rows: &RowStore) -> Result<bool> {
-    let mut last = 0;
-    for batch in rows.batches() {
-        check_interrupts().map_err(to_datafusion)?;
-        let of = numbered(&batch.map_err(to_datafusion)?).of;
-        if !of.is_sorted() || of.first().is_some_and(|first| *first < last) {
-            return Ok(false);
-        }
-        last = of.last().copied().unwrap_or(last);
-    }
-    Ok(true)
 }

@@ -2,6 +2,7 @@
 //! only if its operators keep no state between executions, or drop it when they are reset. The cache of statement texts is in the
 //! crate `sql`.
 
+mod batched_rows;
 mod generic;
 pub(crate) mod inner_query;
 mod inner_rows;
