@@ -41,6 +41,8 @@ pub(crate) const SHARED_QUERY: &str = "SharedQuery";
 pub(crate) const GROWING_FILTER: &str = "GrowingFilterExec";
 /// The name of the operator that drops the last group of a round's candidates.
 pub(crate) const WHOLE_GROUPS: &str = "WholeGroupsExec";
+/// The name of the operator that declares the order of its input.
+pub(crate) const IN_ORDER: &str = "InOrderExec";
 /// The name of the operator that skips an `OFFSET` in an index.
 pub(crate) const INDEX_OFFSET: &str = "IndexOffsetExec";
 /// The name of the operator that fetches long values after a limit.
@@ -106,7 +108,7 @@ impl Node {
             return plain(role);
         }
         match plan.name() {
-            "UnorderedExec" => plain(Role::Passes),
+            "UnorderedExec" | IN_ORDER => plain(Role::Passes),
             "AppendExec" => plain(Role::Moves),
             "IndexJoinExec" => plain(Role::Joins),
             SMALL_BATCHES => Node { is_reusable: false, ..plain(Role::Passes) },

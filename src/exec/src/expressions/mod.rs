@@ -5,6 +5,7 @@ pub(crate) mod columns;
 pub(crate) mod distances;
 pub(crate) mod effects;
 pub(crate) mod float_order;
+pub(crate) mod has_items;
 pub(crate) mod implication;
 pub(crate) mod large_constant;
 pub(crate) mod lists;

@@ -14,6 +14,7 @@ pub(crate) mod operands_once;
 pub(crate) mod physical_passes;
 pub(crate) mod query_planner;
 pub(crate) mod rules;
+mod sets_after_sort;
 pub(crate) mod top_k_pushdown;
 mod unread_values;
 mod vector_groups;
