@@ -8,6 +8,9 @@ SELECT id, g FROM sorted LEFT JOIN LATERAL (SELECT generate_series(1, n) g) s ON
 SELECT id, g FROM sorted, LATERAL (SELECT g FROM (SELECT generate_series(1, n) g) s WHERE g % 2 = 1) s LIMIT 4;
 SELECT id, g, r < 1 FROM sorted, LATERAL (SELECT generate_series(1, n) g, random() r) s LIMIT 5;
 SELECT id, g FROM sorted, LATERAL (SELECT -id::bigint g UNION ALL SELECT generate_series(1, n)) s LIMIT 9;
+-- EXISTS needs only the first item of a row, and a scalar subquery fails at the second.
+SELECT id, EXISTS (SELECT FROM (SELECT generate_series(1, n) g) s WHERE g > 3) FROM sorted;
+SELECT (SELECT generate_series(1, n)) FROM t WHERE id = 4;
 -- The pieces of a row continue each other, and rows without items keep their places.
 UPDATE t SET n = 800000 WHERE id = 4;
 INSERT INTO t VALUES (5, 0), (6, 2), (7, NULL);

@@ -139,7 +139,8 @@ impl Returned {
     fn rest_of(self, pieces: Pieces) -> Pieces {
         let Returned { row, mut count } = self;
         let rest = move |InnerRows { mut of, columns }: InnerRows| {
-            let skipped = count.min(of.len());
+            // For EXISTS, the second run has only one of the rows that the first has returned.
+            let skipped = count.min(of.partition_point(|it| *it == 0));
             count -= skipped;
             of.drain(..skipped);
             let columns = columns.iter().map(|column| column.slice(skipped, of.len())).collect();
@@ -162,19 +163,31 @@ mod tests {
         InnerRows { of: of.to_vec(), columns: vec![values] }
     }
 
-    #[test]
-    fn a_second_run_continues_within_the_row_at_which_the_first_failed() {
+    /// The outer rows and values of a run that fails after three inner rows of outer row 2, and of the `second` run.
+    fn completed_by(second: Vec<InnerRows>) -> (Vec<u32>, Vec<u32>) {
         let failure = DataFusionError::ResourcesExhausted("rows".to_owned());
         let first = [Ok(piece(&[0, 2], &[1, 2])), Ok(piece(&[2, 2], &[3, 4])), Err(failure)];
-        let pieces = resumed(stream::iter(first).boxed(), |_, row| {
+        let pieces = resumed(stream::iter(first).boxed(), move |_, row| {
             assert_eq!(row, 2);
-            Ok(stream::iter([piece(&[0, 0], &[2, 3]), piece(&[0, 0, 1], &[4, 5, 6])]).map(Ok).boxed())
+            Ok(stream::iter(second).map(Ok).boxed())
         });
         let (mut of, mut values) = (Vec::new(), Vec::<u32>::new());
         for piece in pieces.try_collect::<Vec<_>>().now_or_never().unwrap().unwrap() {
             values.extend_from_slice(piece.columns[0].as_primitive::<UInt32Type>().values());
             of.extend(piece.of);
         }
-        assert_eq!((of, values), (vec![0, 2, 2, 2, 2, 3], vec![1, 2, 3, 4, 5, 6]));
+        (of, values)
+    }
+
+    #[test]
+    fn a_second_run_continues_within_the_row_at_which_the_first_failed() {
+        let found = completed_by(vec![piece(&[0, 0], &[2, 3]), piece(&[0, 0, 1], &[4, 5, 6])]);
+        assert_eq!(found, (vec![0, 2, 2, 2, 2, 3], vec![1, 2, 3, 4, 5, 6]));
+    }
+
+    #[test]
+    fn a_second_run_that_ends_at_each_first_row_keeps_the_later_outer_rows() {
+        let found = completed_by(vec![piece(&[0, 1], &[2, 6]), piece(&[2], &[7])]);
+        assert_eq!(found, (vec![0, 2, 2, 2, 3, 4], vec![1, 2, 3, 4, 6, 7]));
     }
 }

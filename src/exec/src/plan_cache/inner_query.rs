@@ -7,7 +7,7 @@ use super::repeated_values::Repeats;
 use super::slots::{expression_with_values, with_values};
 use super::{ReusablePlan, Reuse, can_run_again};
 use crate::context::{BATCH_ROWS, row_store, running_statement, with_config};
-use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
+use crate::correlated::{BatchedQuery, Gives, LateralApply, OuterRows, is_volatile};
 use crate::index_loop::{IndexLoop, SLICE_ROWS, Slices};
 use crate::memory::budget_of;
 use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns, Pieces};
@@ -43,8 +43,9 @@ const RUNS_WITHOUT_TASKS_MAX: usize = 64;
 /// The most bytes that those runs may find.
 const WITHOUT_TASKS_BYTES_MAX: usize = 1 << 20;
 
-/// The most bytes of a batched run that are stored if its rows can also be passed on as they arrive.
-const STORED_BYTES_MAX: usize = 8 << 20;
+/// The most rows of a batched run that are stored if there is another way to return them. Making so many takes about as long as a run
+/// for each of its outer rows.
+const STORED_ROWS_MAX: usize = 1 << 19;
 
 /// A query keeps the plans for so many different values of its counts.
 const COUNTS_KEPT_MAX: usize = 32;
@@ -70,8 +71,11 @@ pub(crate) struct Template {
     state: SessionState,
     /// Whether runs with equal placeholder values may return different rows.
     is_volatile: bool,
-    /// Whether runs for single rows return the same rows as the batched form, in the same order. A join may order its pairs differently.
+    /// Whether runs for single rows can replace a batched run that has begun, because they find the same rows in the same order. A join
+    /// may order its pairs differently.
     forms_agree: bool,
+    /// Whether a run for a single row ends at its first inner row, as for EXISTS. The batched form makes them all.
+    ends_at_first_row: bool,
     /// The expressions of LIMIT and OFFSET that depend on the outer row. There are none if one of them is volatile.
     counts: Vec<Expr>,
     /// For the values of those counts, the plans that no run has at the moment; `None` if each run needs its own.
@@ -96,6 +100,7 @@ impl Template {
         Ok(Template {
             is_volatile,
             forms_agree: !is_volatile && !has_join,
+            ends_at_first_row: apply.gives == Gives::Existence,
             inner: apply.inner.clone(),
             batched: apply.batched.clone(),
             repeats,
@@ -414,8 +419,8 @@ impl Runs {
         Ok(())
     }
 
-    /// Runs a batched plan until it has ended, or has found many rows that need not wait for the others. Returns `None` if only runs for
-    /// single rows can return those without waiting.
+    /// Runs a batched plan until it has ended, or has found many rows that need not wait for the others. Returns `None` if runs for
+    /// single rows return those sooner.
     async fn batched_pieces(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Option<Pieces>> {
         let mut store = row_store(&self.task, "the rows of a lateral join");
         // Long outer rows have made the statement's batches small, but the items of their lists need not be long.
@@ -424,15 +429,18 @@ impl Runs {
             true => with_config(&self.task, config.clone().with_batch_size(BATCH_ROWS)),
             false => self.task.clone(),
         };
+        let (forms_agree, ends_at_first_row) = (self.template.forms_agree, self.template.ends_at_first_row);
         let mut rows = spill::execute(plan.clone(), task)?;
         while let Some(batch) = rows.try_next().await? {
             check_interrupts().map_err(to_datafusion)?;
             store.push(batch).map_err(to_datafusion)?;
-            let is_large = store.bytes() > STORED_BYTES_MAX || store.has_spilled();
+            let is_large = store.row_count() > STORED_ROWS_MAX || store.has_spilled();
             if is_large || store.bytes() > self.piece_bytes {
                 match Order::of(&plan) {
-                    Order::OfOuterRows => return Ok(Some(streamed(store, rows))),
-                    Order::WithinBranches if is_large && self.template.forms_agree => return Ok(None),
+                    Order::OfOuterRows if !forms_agree || !ends_at_first_row => {
+                        return Ok(Some(streamed(store, rows)));
+                    }
+                    Order::OfOuterRows | Order::WithinBranches if is_large && forms_agree => return Ok(None),
                     _ => {}
                 }
             }
