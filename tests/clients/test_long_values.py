@@ -57,6 +57,12 @@ def test_a_single_value_beyond_the_limit_is_refused(db):
         db.execute("SELECT sum(octet_length(repeat(body, 10000 * n))) FROM t")
 
 
+def test_a_limit_does_not_hide_the_second_long_row_of_a_scalar_subquery(db):
+    items = "SELECT unnest(ARRAY[repeat(body, 10 * n), repeat(body, 11 * n)])"
+    with pytest.raises(psycopg.errors.CardinalityViolation):
+        db.execute(f"SELECT octet_length(({items})) FROM t WHERE id = 1 LIMIT 1")
+
+
 def test_the_calls_of_a_function_do_not_hold_their_long_values_together(limited, db):
     db.execute(
         """CREATE FUNCTION filled(n int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS $$

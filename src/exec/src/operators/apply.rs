@@ -256,7 +256,14 @@ impl LateralApplyExec {
             async move {
                 let Some(paired) = paired else { return Ok(None) };
                 let inner = pieces.try_next().await?.unwrap_or_default();
-                let is_last = Pin::new(&mut pieces).peek().await.is_none();
+                let next = Pin::new(&mut pieces).peek().await;
+                // A LIMIT may end the statement before the next piece is paired.
+                if apply.gives == Gives::Value
+                    && matches!(next, Some(Ok(next)) if next.of.first() == inner.of.last())
+                {
+                    return Err(several_rows());
+                }
+                let is_last = next.is_none();
                 let (pairs, paired) = apply.beside_piece(&outer, inner, paired, is_last)?;
                 Ok(Some((pairs, (pieces, (!is_last).then_some(paired)))))
             }
@@ -272,10 +279,8 @@ impl LateralApplyExec {
         paired: u32,
         is_last: bool,
     ) -> Result<(Pairs, u32)> {
-        match self.gives {
-            Gives::Value if inner.of.first().is_some_and(|row| *row < paired) => return Err(several_rows()),
-            Gives::Existence => inner.of.retain(|row| *row >= paired),
-            _ => {}
+        if self.gives == Gives::Existence {
+            inner.of.retain(|row| *row >= paired);
         }
         let start = inner.of.first().map_or(paired, |row| paired.min(*row));
         let end =
