@@ -30,3 +30,11 @@ COMMIT;
 -- The operators above may rely on the order of the items.
 SELECT id, generate_series(1, n / 100) FROM u ORDER BY id DESC FETCH FIRST 4 ROWS WITH TIES;
 SELECT k, count(*) OVER (PARTITION BY k) FROM (SELECT 1000 - id AS k, generate_series(1, n / 100) FROM u ORDER BY 1 LIMIT 4) s ORDER BY k;
+-- The sort key has the name of another column, the series are in a union, and a cached plan gets other bounds and pages.
+SELECT a.id, b.id, generate_series(1, a.n / 100) FROM u a JOIN u b ON b.id = 301 - a.id ORDER BY b.id LIMIT 4;
+(SELECT id, generate_series(1, n * 10000000000) FROM u ORDER BY id LIMIT 2) UNION ALL (SELECT id, generate_series(1, n * 10000000000) FROM u ORDER BY id DESC LIMIT 1) ORDER BY 1 DESC, 2;
+PREPARE page(bigint, int, int) AS SELECT id, generate_series($1, n) FROM u ORDER BY id LIMIT $2 OFFSET $3;
+EXECUTE page(21, 2, 0);
+EXECUTE page(299, 2, 0);
+EXECUTE page(100, 2, 0);
+EXECUTE page(100, 3, 2);

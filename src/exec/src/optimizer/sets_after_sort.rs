@@ -1,4 +1,4 @@
-//! Sorts rows before their sets are expanded, so that no item passes through a sort and a limit ends even a huge series.
+//! Sorts rows before their series are expanded, so that no item passes through a sort and a limit ends even a huge series.
 //!
 //! The analyser states the order of a select list with set-returning functions as a sort of the items: by the query's keys, the number
 //! of the row and the position of the item. Searches and indexes are planned for that sort. An unnest returns the items of each row
@@ -11,15 +11,17 @@
 //!                                                 Filter: has_items
 //!                                                   Window: number
 //! ```
+//!
+//! Other sets are made whole, so a limit cannot end them early. Their sort stays above the unnest, where it always keeps its limit.
 
 use crate::expressions::columns::{outputs_of, substitute};
-use crate::expressions::effects::calls;
 use crate::expressions::has_items::HasItems;
 use crate::operators::in_order::InOrderExec;
 use crate::operators::rounds::{Step, TopKRoundsExec};
 use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role, windows_of};
 use crate::scan::constant_widths::generator;
 use crate::spill::long_lists::list_columns;
+use crate::spill::long_lists::series::SeriesColumns;
 use crate::windows::own_function;
 use arrow::compute::SortOptions;
 use datafusion::common::NullHandling;
@@ -36,7 +38,6 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::unnest::UnnestExec;
-use quiver_functions::Effect;
 use std::sync::Arc;
 
 /// The rule. It follows DataFusion's rules for sorts, which do not know that an unnest needs its input in order.
@@ -45,7 +46,7 @@ pub(crate) struct SetsAfterSort;
 
 impl PhysicalOptimizerRule for SetsAfterSort {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        if !plan.exists(|node| Ok(node.is::<UnnestExec>()))? {
+        if !plan.exists(|node| Ok(is_series(node)))? {
             return Ok(plan);
         }
         plan.transform_up(|node| Ok(rewritten(&node)?.map_or(Transformed::no(node), Transformed::yes))).data()
@@ -81,7 +82,7 @@ fn rewritten(plan: &Plan) -> Result<Option<Plan>> {
     let (keys, options): (Vec<Expression>, Vec<SortOptions>) =
         sort.expr().iter().map(|key| (key.expr.clone(), key.options)).unzip();
     let wanted = Wanted { options: &options, fetch: plan.fetch() };
-    if let Some(items) = in_order(sort.input(), &keys, wanted, None)? {
+    if let Some(items) = in_order(sort.input(), &keys, wanted)? {
         return Ok(Some(wanted.limited(InOrderExec::in_place_of(plan, items))));
     }
     if wanted.fetch.is_none() {
@@ -94,7 +95,7 @@ fn rewritten(plan: &Plan) -> Result<Option<Plan>> {
 /// The input of a sort with a limit that has to stay, because it merges the rounds or the branches of a search. Each of these returns
 /// only its own first items.
 fn with_first_items(plan: &Plan, keys: &[Expression], wanted: Wanted<'_>) -> Result<Plan> {
-    if let Some(items) = in_order(plan, keys, wanted, None)? {
+    if let Some(items) = in_order(plan, keys, wanted)? {
         return Ok(wanted.limited(items));
     }
     let keys: Vec<Expression> = if let Some(outputs) = plan.downcast_ref::<ProjectionExec>().map(outputs_of) {
@@ -108,15 +109,37 @@ fn with_first_items(plan: &Plan, keys: &[Expression], wanted: Wanted<'_>) -> Res
     replace_children_if_necessary(plan.clone(), inputs.collect::<Result<_>>()?)
 }
 
-/// The plan with a sort below its unnests, if that orders its rows by `keys` without ties. Below an unnest, `has_items` is the
-/// condition under which that unnest makes any rows.
-fn in_order(
+/// Whether an operator is an unnest that generates items on demand.
+fn is_series(plan: &Plan) -> bool {
+    plan.downcast_ref::<UnnestExec>().and_then(SeriesColumns::of).is_some()
+}
+
+/// Whether an operator computes a part of a select list.
+fn is_of_select_list(plan: &Plan) -> bool {
+    plan.is::<ProjectionExec>() || plan.is::<UnnestExec>()
+}
+
+/// The plan with a sort below its unnests, if one of them is a series and that sort orders the items by `keys` without ties.
+fn in_order(plan: &Plan, keys: &[Expression], wanted: Wanted<'_>) -> Result<Option<Plan>> {
+    let mut node = plan;
+    while !is_series(node) {
+        if !is_of_select_list(node) {
+            return Ok(None);
+        }
+        node = node.children()[0];
+    }
+    sorted_below(plan, keys, wanted, None)
+}
+
+/// Takes the keys down to the input of the lowest unnest. Below an unnest, `has_items` is the condition under which that unnest makes
+/// any rows.
+fn sorted_below(
     plan: &Plan,
     keys: &[Expression],
     mut wanted: Wanted<'_>,
     has_items: Option<Expression>,
 ) -> Result<Option<Plan>> {
-    if !plan.is::<ProjectionExec>() && !plan.is::<UnnestExec>() {
+    if !is_of_select_list(plan) {
         return has_items.map_or(Ok(None), |has_items| sorted_rows(plan, keys, wanted, has_items));
     }
     let Some(step) = Step::of(plan, keys)? else { return Ok(None) };
@@ -136,7 +159,7 @@ fn in_order(
         }
         Some(Arc::new(HasItems(lists)) as Expression)
     };
-    in_order(step.input(), &step.keys, wanted, has_items)?.map(|input| step.over(input)).transpose()
+    sorted_below(step.input(), &step.keys, wanted, has_items)?.map(|input| step.over(input)).transpose()
 }
 
 /// The other lists of an unnest, if `position` numbers their items.
@@ -171,10 +194,9 @@ fn sorted_rows(
     let Some(order) = LexOrdering::new(order).filter(|_| !keys.iter().any(is_volatile)) else {
         return Ok(None);
     };
-    // The filter computes the lists a second time, and without the small batches that a projection gets for long values.
-    let may_filter = !is_volatile(&has_items)
-        && !calls(&has_items, Effect::Changes)
-        && !has_items.exists(|part| Ok(generator(part).is_some()))?;
+    // The filter computes the lists a second time, and without the small batches that a projection gets for long values. A call with
+    // effects counts as volatile.
+    let may_filter = !is_volatile(&has_items) && !has_items.exists(|part| Ok(generator(part).is_some()))?;
     let sort = if wanted.fetch.is_some() && may_filter {
         let with_items = Arc::new(FilterExec::try_new(has_items, rows.clone())?);
         SortExec::new(order, with_items).with_fetch(wanted.fetch)
