@@ -29,6 +29,8 @@ FETCH 2 FROM c;
 COMMIT;
 -- The operators above may rely on the order of the items.
 SELECT id, generate_series(1, n / 100) FROM u ORDER BY id DESC FETCH FIRST 4 ROWS WITH TIES;
+SELECT g, generate_series(1, 2) FROM (VALUES (1), (1), (2)) v (g) ORDER BY g, 1, v.g DESC FETCH FIRST 1 ROW WITH TIES;
+SELECT count(*) FROM ((SELECT g, unnest(ARRAY[generate_series(1, 2), 3]) FROM (VALUES (1), (1), (2)) v (g) ORDER BY g, g) FETCH FIRST 1 ROW WITH TIES) s;
 SELECT k, count(*) OVER (PARTITION BY k) FROM (SELECT 1000 - id AS k, generate_series(1, n / 100) FROM u ORDER BY 1 LIMIT 4) s ORDER BY k;
 -- The sort key has the name of another column, the series are in a union, and a cached plan gets other bounds and pages.
 SELECT a.id, b.id, generate_series(1, a.n / 100) FROM u a JOIN u b ON b.id = 301 - a.id ORDER BY b.id LIMIT 4;

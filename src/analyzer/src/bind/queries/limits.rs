@@ -1,6 +1,7 @@
 //! LIMIT, OFFSET and FETCH FIRST.
 
 use super::scores::{has_fusion, with_limited_fusions};
+use super::set_returning::without_item_order;
 use super::windows::lift_windows;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{
@@ -110,9 +111,9 @@ impl Analyzer<'_> {
             return Err(Error::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
         }
         let mut rank = WindowFunction::new(rank, Vec::new());
-        (rank.params.order_by, rank.params.window_frame) = (sort.expr.clone(), WindowFrame::new(Some(true)));
+        rank.params.window_frame = WindowFrame::new(Some(true));
         // The hidden keys that keep the items of sets in order would break all ties.
-        rank.params.order_by.truncate(written_keys(query).unwrap_or(usize::MAX));
+        rank.params.order_by = without_item_order(&sort.expr).to_vec();
         let typing = self.binder.typing(sort.input.schema().as_ref());
         for key in &mut rank.params.order_by {
             key.expr = with_one_zero(std::mem::take(&mut key.expr), &typing)?;
@@ -207,13 +208,4 @@ pub(in crate::bind) fn check_counts(limit: &Limit) -> Result<()> {
         ));
     }
     Ok(())
-}
-
-/// The number of keys in the ORDER BY of a query, which may stand inside its parentheses.
-fn written_keys(query: &ast::Query) -> Option<usize> {
-    match (&query.order_by, query.body.as_ref()) {
-        (Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(keys), .. }), _) => Some(keys.len()),
-        (None, ast::SetExpr::Query(inner)) => written_keys(inner),
-        _ => None,
-    }
 }

@@ -10,10 +10,13 @@ use datafusion::common::{Column, UnnestOptions};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::builder::unnest_with_options;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr};
 use quiver_base::{Error, Result};
 use quiver_functions::{Properties, exact};
 use quiver_types::from_datafusion;
+
+/// Begins the names of the columns that number the items of sets. No name in a statement is this long.
+const POSITION: &str = "position of the item among those that the sets of its row have produced";
 
 /// Whether an expression calls a set-returning function.
 pub(in crate::bind) fn has_set(expr: &Expr) -> bool {
@@ -34,6 +37,13 @@ pub(super) fn lift_sets_in_order(plan: LogicalPlan, exprs: &mut [Expr]) -> Resul
     let mut keys = vec![if is_numbered { Expr::Column(own) } else { row_identity() }];
     let plan = lift(lift_windows(plan, &mut keys)?, exprs, Some(&mut keys))?;
     Ok((plan, keys))
+}
+
+/// The keys of a sort without those that [`lift_sets_in_order`] has added at their end.
+pub(super) fn without_item_order(keys: &[SortExpr]) -> &[SortExpr] {
+    let is_position = |key: &SortExpr| key.expr.try_as_col().is_some_and(|it| it.name.starts_with(POSITION));
+    // The number of the row precedes the first position.
+    keys.iter().position(is_position).map_or(keys, |at| &keys[..at.saturating_sub(1)])
 }
 
 /// `row_number() OVER ()`, marked as a number that only tells rows apart. A plan may then number just the rows that a limit
@@ -92,7 +102,7 @@ fn lift(
             let ordinals =
                 exact("ordinals_list").ok_or_else(|| Error::internal("ordinals_list is missing"))?;
             let mut position = ordinals.call(lists.iter().cloned().map(Expr::Column).collect());
-            plan = computed_once(plan, &mut position, &names.claim("set position"))?;
+            plan = computed_once(plan, &mut position, &names.claim(POSITION))?;
             lists.extend(position.try_as_col().cloned());
             positions.push(position);
         }
