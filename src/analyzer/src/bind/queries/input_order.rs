@@ -4,6 +4,7 @@
 use super::inherited_order::{is_sort_key, with_sort_keys};
 use super::positions::has_lookup;
 use crate::bind::build::{columns, project};
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
 use datafusion::functions_window::expr_fn::row_number;
@@ -50,12 +51,13 @@ pub(super) fn numbered_for(input: LogicalPlan, calls: &mut [Expr], is_total: boo
     Ok(sorted)
 }
 
-/// The plan without the columns that [`numbered_for`] has added.
-pub(super) fn without_numbers(plan: LogicalPlan) -> Result<LogicalPlan> {
+/// The plan without the columns that [`numbered_for`] has added to rows of the schema `before`. These may have had hidden columns for
+/// the query's own order, which stay.
+pub(super) fn without_numbers(plan: LogicalPlan, before: &DFSchema) -> Result<LogicalPlan> {
     let mut kept = columns(&plan);
-    kept.retain(|column| {
-        column.try_as_col().is_none_or(|column| column.name != PLACE && !is_sort_key(&column.name))
-    });
+    let is_added =
+        |name: &str| name == PLACE || is_sort_key(name) && !before.has_column_with_unqualified_name(name);
+    kept.retain(|column| column.try_as_col().is_none_or(|column| !is_added(&column.name)));
     project(plan, kept)
 }
 
