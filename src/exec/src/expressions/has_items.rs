@@ -38,10 +38,15 @@ impl PhysicalExpr for HasItems {
                     *has_items |= series.has_more(row);
                 }
             } else {
-                let lists = list.evaluate(batch)?.into_array(batch.num_rows())?;
+                // A constant may be long, so it is not copied for each row.
+                let (lists, is_constant) = match list.evaluate(batch)? {
+                    ColumnarValue::Array(lists) => (lists, false),
+                    ColumnarValue::Scalar(list) => (list.to_array()?, true),
+                };
                 let lists = lists.as_list::<i32>();
                 for (row, has_items) in found.iter_mut().enumerate() {
-                    *has_items |= lists.is_valid(row) && lists.value_length(row) > 0;
+                    let at = if is_constant { 0 } else { row };
+                    *has_items |= lists.is_valid(at) && lists.value_length(at) > 0;
                 }
             }
         }

@@ -13,7 +13,7 @@ use crate::joins::index_join::OpenLoops;
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::fetch_columns::FetchColumnsExec;
 use crate::operators::found_rows::in_memory;
-use crate::operators::rounds::{TopKRoundsExec, WholeGroupsExec};
+use crate::operators::rounds::{SortedRoundsExec, TopKRoundsExec, WholeGroupsExec};
 use crate::operators::subqueries::{SubqueriesExec, is_deferrable};
 use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Plan, Role, is_sorted_by_branch, role, windows_of};
@@ -144,6 +144,9 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     }
     if let Some(rounds) = plan.downcast_ref::<TopKRoundsExec>() {
         return rounds.rows_inline(|plan| rows(plan, run));
+    }
+    if let Some(rounds) = plan.downcast_ref::<SortedRoundsExec>() {
+        return rounds.inline_plan().map_or(Ok(None), |complete| rows(complete, run));
     }
     if let Some(fetch) = plan.downcast_ref::<FetchColumnsExec>() {
         let Some(found) = rows(plan.children()[0], run)? else { return Ok(None) };

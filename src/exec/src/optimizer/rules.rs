@@ -25,11 +25,11 @@ use crate::optimizer::calls_after_top_k::CallsAfterTopK;
 use crate::optimizer::collected_values::CollectedValuesAsParameters;
 use crate::optimizer::constant_row::ConstantsBesideRows;
 use crate::optimizer::distinct_keys::DistinctAsAggregate;
+use crate::optimizer::expansions_in_order::ExpansionsInOrder;
 use crate::optimizer::float_keys::EqualZerosInSorts;
 use crate::optimizer::kept_sorts::KeepObservedSorts;
 use crate::optimizer::nested_unions::FlattenUnions;
 use crate::optimizer::operands_once::OperandsOnce;
-use crate::optimizer::sets_after_sort::SetsAfterSort;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::unread_values::SkipUnreadValues;
 use crate::optimizer::vector_groups::VectorGroupsByKey;
@@ -185,8 +185,8 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (All, Arc::new(FirstRowsByIndex)),
         (All, Arc::new(FirstRowsOfFusion)),
         (Basic, Arc::new(EqualZerosInSorts)),
-        // Without this rule, a LIMIT would not end a huge series in a sorted select list.
-        (Basic, Arc::new(SetsAfterSort)),
+        // Without this rule, a LIMIT would not end a huge series below a sort.
+        (Basic, Arc::new(ExpansionsInOrder)),
         (All, Arc::new(SortBounds)),
         (Basic, Arc::new(AggregatesForEachGroup)),
         (Basic, Arc::new(EffectsOnDemand)),

@@ -7,7 +7,7 @@
 
 use crate::expressions::presence::{Values, is_vector, with_presence};
 use crate::operators::apply::LateralApplyExec;
-use crate::plan_nodes::{Plan, Role, role};
+use crate::plan_nodes::{IN_ORDER, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use datafusion::common::JoinSide;
 use datafusion::common::config::ConfigOptions;
@@ -121,6 +121,9 @@ fn needed_of_inputs(plan: &Plan, needed: &Values) -> Option<Vec<Values>> {
             Partitioning::RoundRobinBatch(_) => {}
             _ => return None,
         }
+    } else if plan.name() == IN_ORDER {
+        // It keeps the schema of the sort that it replaces.
+        return None;
     } else if plan.is::<CoalescePartitionsExec>() || role(plan) == Role::Passes {
         values = needed.clone();
     } else {

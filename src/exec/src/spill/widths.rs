@@ -39,7 +39,7 @@ pub(crate) fn has_large_copies(batches: &[RecordBatch], copies: usize) -> bool {
 }
 
 /// The bytes to allow for a row of a plan.
-pub(super) fn output_bytes(plan: &Plan) -> usize {
+pub(crate) fn output_bytes(plan: &Plan) -> usize {
     row_bytes(&plan.schema(), VARYING_BYTES) + long_value_bytes(plan)
 }
 

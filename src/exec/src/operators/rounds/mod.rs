@@ -5,6 +5,7 @@
 //! The first rows are the nearest ones of a vector search (`search/branches.rs`), or those of an ordered index (`index_plans/pages.rs`).
 //! `sorted.rs` has the rounds of a sort without a limit.
 
+mod returned;
 mod sorted;
 mod step;
 mod whole_groups;

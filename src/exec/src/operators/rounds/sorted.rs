@@ -1,8 +1,11 @@
-//! Returns the rows of a sort without a limit as they are read, for a cursor or a filter that may never read more than the first few.
+//! Returns the rows of a sort without a limit as they are read, for a cursor, a filter or an expansion that may need only the first few.
 //!
 //! Each round sorts the rows that stem from the first rows of an exact search or of an ordered index. Further rows may tie with the last
 //! of them, so it returns only those before that key, and the next round goes on from there. The complete sort follows the last round.
+//!
+//! Where many rows tie, such a round returns nothing. The operator can instead return all rows of a round, and skip them in the later ones.
 
+use super::returned::Returned;
 use super::{Execute, Forgets, Resumable, Round, Widen};
 use crate::plan_nodes::{Expression, Plan};
 use arrow::array::BooleanArray;
@@ -39,6 +42,8 @@ pub(crate) struct SortedRoundsExec {
     inputs: [Plan; 2],
     order: LexOrdering,
     rounds: Rounds,
+    /// Whether a round also returns the rows that tie with its last one.
+    splits_ties: bool,
     properties: Arc<PlanProperties>,
 }
 
@@ -63,7 +68,19 @@ impl SortedRoundsExec {
             EmissionType::Incremental,
             Boundedness::Bounded,
         ));
-        SortedRoundsExec { inputs, order, rounds, properties }
+        SortedRoundsExec { inputs, order, rounds, splits_ties: false, properties }
+    }
+
+    /// The operator that returns all rows of each round, unless their types prevent it. The rounds must not belong to a search, and
+    /// must compute the same values for a row each time.
+    pub(crate) fn splitting_ties(self) -> Option<SortedRoundsExec> {
+        let is_possible = Returned::supports(&self.schema());
+        is_possible.then_some(SortedRoundsExec { splits_ties: true, ..self })
+    }
+
+    /// The complete sort, if an inline run may take it in place of the rounds. Rounds that split ties only serve to save time.
+    pub(crate) fn inline_plan(&self) -> Option<&Plan> {
+        self.splits_ties.then_some(&self.inputs[1])
     }
 
     /// The sort keys by which the rounds choose their rows.
@@ -98,6 +115,8 @@ struct Run {
     round: Option<(Plan, usize)>,
     /// The rows before this key have been returned. It is empty at first.
     start: Vec<u8>,
+    /// All rows that have been returned, if ties are split. `start` then stays empty.
+    returned: Vec<RecordBatch>,
     memory: MemoryReservation,
     _forgets: Forgets,
 }
@@ -109,16 +128,24 @@ impl Run {
     async fn next(mut self) -> Result<(Batches, Option<Run>)> {
         let Some((plan, candidates)) = self.round.take() else { return self.complete() };
         let Some(rows) = self.held(plan).await? else { return self.complete() };
-        let SortedRoundsExec { inputs, rounds, .. } = &self.operator;
+        let SortedRoundsExec { inputs, rounds, splits_ties, .. } = &self.operator;
         let found: usize = rows.iter().map(RecordBatch::num_rows).sum();
         let is_last = rounds.search.as_ref().map_or(found < candidates, |search| search.is_exhausted());
         let end = match rows.last() {
             _ if is_last => None,
+            _ if *splits_ties => Some(Vec::new()),
             Some(last) => Some(self.operator.keys(last)?.row(last.num_rows() - 1).data().to_vec()),
             None => Some(self.start.clone()),
         };
-        let rows = rows.iter().map(|rows| self.operator.between(rows, &self.start, end.as_deref()));
-        let rows = stream::iter(rows.collect::<Vec<_>>()).boxed();
+        let rows: Vec<Result<RecordBatch>> = if *splits_ties {
+            let mut earlier = Returned::of(&self.returned)?;
+            let new = rows.iter().map(|rows| earlier.others(rows)).collect::<Result<Vec<_>>>()?;
+            self.returned.extend_from_slice(&new);
+            new.into_iter().map(Ok).collect()
+        } else {
+            rows.iter().map(|rows| self.operator.between(rows, &self.start, end.as_deref())).collect()
+        };
+        let rows = stream::iter(rows).boxed();
         let Some(end) = end else { return Ok((rows, None)) };
         let next = Round { candidates: candidates * GROWTH, first: rounds.first };
         if next.candidates <= rounds.limit
@@ -132,7 +159,7 @@ impl Run {
 
     /// The rows of a round, without empty batches. Returns `None` if they do not fit in memory.
     async fn held(&mut self, plan: Plan) -> Result<Option<Vec<RecordBatch>>> {
-        self.memory.free();
+        self.memory.resize(self.returned.iter().map(batch_bytes).sum());
         let (mut input, mut rows) = ((self.operator.rounds.execute)(plan, self.task.clone())?, Vec::new());
         while let Some(batch) = input.try_next().await? {
             if self.memory.try_grow(batch_bytes(&batch)).is_err() {
@@ -145,8 +172,12 @@ impl Run {
 
     /// The rows of the complete plan that no round has returned.
     fn complete(self) -> Result<(Batches, Option<Run>)> {
-        let Run { operator, task, start, .. } = self;
+        let Run { operator, task, start, returned, .. } = self;
         let all = (operator.rounds.execute)(operator.inputs[1].clone(), task)?;
+        if operator.splits_ties {
+            let mut earlier = Returned::of(&returned)?;
+            return Ok((all.map(move |rows| earlier.others(&rows?)).boxed(), None));
+        }
         Ok((all.map(move |rows| operator.between(&rows?, &start, None)).boxed(), None))
     }
 }
@@ -180,7 +211,8 @@ impl ExecutionPlan for SortedRoundsExec {
 
     fn with_new_children(self: Arc<Self>, inputs: Vec<Plan>) -> Result<Plan> {
         let Ok(inputs) = inputs.try_into() else { return internal_err!("SortedRoundsExec has two inputs") };
-        Ok(Arc::new(SortedRoundsExec::new(inputs, self.order.clone(), self.rounds.clone())))
+        let operator = SortedRoundsExec::new(inputs, self.order.clone(), self.rounds.clone());
+        Ok(Arc::new(SortedRoundsExec { splits_ties: self.splits_ties, ..operator }))
     }
 
     fn apply_expressions(
@@ -195,6 +227,7 @@ impl ExecutionPlan for SortedRoundsExec {
             operator: self.clone(),
             round: Some((self.inputs[0].clone(), self.rounds.first)),
             start: Vec::new(),
+            returned: Vec::new(),
             memory: MemoryConsumer::new("SortedRounds").register(task.memory_pool()),
             _forgets: Forgets(self.rounds.search.clone()),
             task,
