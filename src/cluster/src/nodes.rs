@@ -211,6 +211,11 @@ impl Nodes {
         reports.get(&node).is_some_and(|(_, report)| report.missing_objects > 0 && !report.has_failed)
     }
 
+    /// Whether a node has said in its last report that it is stopping.
+    pub(crate) fn has_announced_stop(&self, node: NodeId) -> bool {
+        self.reports.lock().get(&node).is_some_and(|(_, report)| report.is_stopping)
+    }
+
     /// The address in a node's last report, if that report is recent.
     pub(crate) fn reported_address(&self, node: NodeId) -> Option<String> {
         let reports = self.reports.lock();

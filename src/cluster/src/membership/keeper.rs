@@ -203,9 +203,11 @@ impl Membership {
         let others = status.followers.iter().filter(|it| it.is_active && stays(&it.replica));
         let alive: Vec<NodeId> =
             others.map(|it| it.node).chain(stays(&status.replica).then_some(nodes.node)).collect();
-        if left == 0 || alive.len() * 2 <= left {
+        // A stopping node still votes, but a majority that needs it would be lost when it exits.
+        let lasting = alive.iter().filter(|node| !nodes.has_announced_stop(**node)).count();
+        if left == 0 || lasting * 2 <= left {
             let message =
-                format!("without node {number} only {} of {left} voting nodes would be alive", alive.len());
+                format!("without node {number} only {lasting} of {left} voting nodes would be alive");
             return refused(message, "Add a node first, or start those that are down.");
         }
         if alive.iter().any(|node| nodes.is_fetching(*node)) {
