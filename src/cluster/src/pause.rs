@@ -26,42 +26,31 @@ impl BootTime {
     }
 }
 
-#[cfg(not(test))]
 fn since_boot() -> Duration {
+    #[cfg(test)]
+    if let Some(clock) = crate::simulation::clock() {
+        return clock.now();
+    }
     quiver_raft::boot_time()
 }
 
-/// The current time.
-#[cfg(not(test))]
+/// The current time, on the simulated clock if there is one.
 pub(crate) fn now() -> Instant {
+    #[cfg(test)]
+    if let Some(clock) = crate::simulation::clock() {
+        static START: std::sync::LazyLock<Instant> = std::sync::LazyLock::new(Instant::now);
+        return *START + clock.now();
+    }
     Instant::now()
 }
 
-/// Sleeps for `time`.
-#[cfg(not(test))]
-pub(crate) async fn pause(time: Duration) {
-    tokio::time::sleep(time).await;
-}
-
 /// Sleeps for `time`, on the simulated clock if there is one.
-#[cfg(test)]
 pub(crate) async fn pause(time: Duration) {
-    match crate::simulation::clock() {
-        Some(clock) => clock.sleep(time).await,
-        None => tokio::time::sleep(time).await,
+    #[cfg(test)]
+    if let Some(clock) = crate::simulation::clock() {
+        return clock.sleep(time).await;
     }
-}
-
-/// The current time, on the simulated clock if there is one.
-#[cfg(test)]
-pub(crate) fn now() -> Instant {
-    static START: std::sync::LazyLock<Instant> = std::sync::LazyLock::new(Instant::now);
-    crate::simulation::clock().map_or_else(Instant::now, |clock| *START + clock.now())
-}
-
-#[cfg(test)]
-fn since_boot() -> Duration {
-    crate::simulation::clock().map_or_else(quiver_raft::boot_time, |clock| clock.now())
+    tokio::time::sleep(time).await;
 }
 
 /// Whether a simulation runs on this thread.

@@ -127,23 +127,21 @@ impl Replica {
     }
 
     /// A point at which tests can end a transaction as if the process had been killed, or make it panic.
-    #[cfg(test)]
+    #[cfg_attr(not(test), allow(unused_variables))]
+    #[inline]
     pub(crate) fn crash_point(&self, name: &'static str) -> Result<()> {
-        let at = *self.crash_at.lock();
-        match at {
-            Some(at) if at == name => Err(Error::internal(format!("crashed at {name}"))),
-            Some(at) if at.strip_prefix("panic: ") == Some(name) => {
+        #[cfg(test)]
+        {
+            let at = *self.crash_at.lock();
+            if at == Some(name) {
+                return Err(Error::internal(format!("crashed at {name}")));
+            }
+            if at.and_then(|at| at.strip_prefix("panic: ")) == Some(name) {
                 // Panic only once, because the task that finishes the transaction passes this point too.
                 *self.crash_at.lock() = None;
-                panic!("{name}")
+                panic!("{name}");
             }
-            _ => Ok(()),
         }
-    }
-
-    #[cfg(not(test))]
-    #[inline]
-    pub(crate) fn crash_point(&self, _name: &'static str) -> Result<()> {
         Ok(())
     }
 
