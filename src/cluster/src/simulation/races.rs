@@ -123,6 +123,10 @@ async fn read_after_commits_under_leases(bug: Option<Bug>) -> BTreeSet<bool> {
             txn.try_seen(&table).map(|rows| rows[0].1.ends_with(&mark))
         });
         are_new.extend(read.await);
+        // One stale read decides every test.
+        if are_new.contains(&false) {
+            break;
+        }
     }
     are_new
 }

@@ -582,14 +582,18 @@ fn random_histories_agree_with_a_map() {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let (seed, is_long) = (number("QUIVER_SEED"), number("QUIVER_LONG") == Some(1));
     let (first, seeds) = (seed.unwrap_or(0), if is_long { 200 } else { seed.map_or(40, |_| 1) });
+    // CI stops early, but not before every kind of step has occurred.
+    let enough = if number("QUIVER_SKIP_SLOW") == Some(1) { 12 } else { seeds };
+    let kinds =
+        ["flush", "indexed flush", "link", "spill", "compact", "index", "deletes", "stale", "restart"];
     let mut done: BTreeMap<&'static str, u64> = BTreeMap::new();
     for seed in first..first + seeds {
         println!("QUIVER_SEED={seed}");
         run(seed, 80).into_iter().for_each(|(what, count)| *done.entry(what).or_default() += count);
+        let has_all = done.contains_key("unfetched") && kinds.iter().all(|kind| done.contains_key(kind));
+        if has_all && seed + 1 >= first + enough {
+            return;
+        }
     }
-    println!("{done:?}");
-    let kinds =
-        ["flush", "indexed flush", "link", "spill", "compact", "index", "deletes", "stale", "restart"];
-    assert!(seeds < 40 || done.contains_key("unfetched"), "{done:?}");
-    assert!(seeds < 40 || kinds.iter().all(|kind| done.contains_key(kind)), "{done:?}");
+    assert!(seeds < 40, "a kind of step has never occurred: {done:?}");
 }

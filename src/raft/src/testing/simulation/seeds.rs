@@ -9,9 +9,11 @@ use quiver_base::yield_to_others;
 
 /// A long run has this many times the usual number of seeds.
 const LONG_FACTOR: u64 = 3;
+/// The usual number of seeds is divided by this for a run that has to fit into the time of CI.
+const SHORT_DIVISOR: u64 = 3;
 
 /// Runs `usual` seeds, the seeds in `QUIVER_SEEDS` (`500` or `500..900`), or only the seed `QUIVER_SEED`. Panics if a run panics.
-/// A long run (`QUIVER_LONG=1`) begins at `QUIVER_SEED` instead.
+/// A long run (`QUIVER_LONG=1`) begins at `QUIVER_SEED` instead, and CI (`QUIVER_SKIP_SLOW=1`) runs a share of the usual seeds.
 pub fn run_seeds(usual: u64, run: impl Fn(u64) + Sync) {
     let number = |text: &str| text.parse::<u64>().unwrap();
     let seeds = match (std::env::var("QUIVER_SEED"), std::env::var("QUIVER_SEEDS")) {
@@ -23,6 +25,7 @@ pub fn run_seeds(usual: u64, run: impl Fn(u64) + Sync) {
             Some((from, to)) => number(from)..number(to),
             None => 0..number(&many),
         },
+        _ if std::env::var("QUIVER_SKIP_SLOW").is_ok_and(|it| it == "1") => 0..usual.div_ceil(SHORT_DIVISOR),
         _ => 0..usual,
     };
     if let Some((seed, panic)) = first_failure(seeds, run) {
