@@ -42,6 +42,8 @@ def set_environment(mode: str, seed: int | None) -> None:
     for name in list(os.environ):
         if name.startswith(("QUIVER_", "PG", "AWS_")) and name not in plans.USER_VARIABLES or name == "SLT":
             del os.environ[name]
+    # Container images often set this. Every process would then compile all its modules, because pip has not compiled them.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     os.environ["PROPTEST_RNG_SEED"] = os.environ["PYTHONHASHSEED"] = str(1 if seed is None else seed)
     if mode == "default":
         os.environ["QUIVER_SKIP_SLOW"] = "1"

@@ -153,6 +153,15 @@ def psql_has_tls() -> bool:
     return not psql.exists() or str(reference_program("psql")) not in psql.read_text()
 
 
+def bypass_psql_wrapper() -> None:
+    """Debian's psql is a Perl script that starts the newest psql, at three times the cost. The tests start it a thousand times."""
+    found = shutil.which("psql")
+    if found and Path(found).resolve().name == "pg_wrapper":
+        installed = Path("/usr/lib/postgresql").glob("[0-9][0-9]/bin/psql")
+        if newest := max(installed, default=None):
+            add_program("psql", newest, {})
+
+
 def install_programs(runner: Runner) -> None:
     """Installs the missing programs and drivers, and points the environment of the later steps at them."""
     shutil.rmtree(PROGRAMS, ignore_errors=True)
@@ -172,6 +181,7 @@ def install_programs(runner: Runner) -> None:
     for name in [*POSTGRES_PROGRAMS, "pgbench"]:
         if not works(name, "--version"):
             add_program(name, reference_program(name), {})
+    bypass_psql_wrapper()
 
     if "QUIVER_JDBC_JAR" not in os.environ and not ("/" / JDBC_JAR).exists() and shutil.which("apt-get"):
         with contextlib.suppress(StepFailed):

@@ -89,7 +89,8 @@ def test_packages(runner: Runner) -> None:
     # Most of the binary is symbols, which would take longer to compress than the test takes.
     runner.run("strip", "-o", output / "quiver", BINARIES / "quiver")
     pinned = {"PIP_CONSTRAINT": (ROOT / "tests" / "requirements.txt").as_uri()}
-    runner.run(sys.executable, "scripts/package", "--program", output / "quiver", "--output", output, env=pinned)
+    options = ["--program", str(output / "quiver"), "--output", str(output), "--fast"]
+    runner.run(sys.executable, "scripts/package", *options, env=pinned)
 
 
 def test_console(runner: Runner) -> None:
@@ -125,7 +126,8 @@ def tests() -> list[Step]:
     share = [] if os.environ.get("QUIVER_LONG") else ["-k", "apps- or search- or hybrid-"]
     parameterized = pytest(*share, "tests/cases", QUIVER_TEST_TOPOLOGY="parameterized")
     drivers = ["-k", "asyncpg or defaults", "tests/clients/test_asyncpg.py", "tests/clients/test_java.py"]
-    spilling = pytest("tests/differential/test_queries.py", QUIVER_TEST_TOPOLOGY="spilling")
+    queries = ["--queries=100"] if os.environ.get("QUIVER_SKIP_SLOW") else []
+    spilling = pytest("tests/differential/test_queries.py", *queries, QUIVER_TEST_TOPOLOGY="spilling")
     return [
         BUILD,
         suite("clusters", pytest(*usual, "tests/cluster", "tests/released", "tests/manual", workers=2)),
@@ -139,7 +141,8 @@ def tests() -> list[Step]:
         suite("server tests", test_server),
         suite(
             "clients and PostgreSQL's answers",
-            pytest(*usual, "tests/differential", "tests/clients", "tests/cases", workers=3),
+            # One worker runs all cases, which takes nearly as long as the step. They start first, or a core would idle at the end.
+            pytest(*usual, "tests/cases", "tests/differential", "tests/clients", workers=3),
             "server tests",
         ),
     ]

@@ -23,13 +23,16 @@ MODES = {
     "strings": "stringtype=unspecified&defaultRowFetchSize=50",
 }
 GROUPS = ["metadata", "batches", "results", "copy", "sessions"]
+# These programs end before the optimising compiler pays off.
+QUICK_JIT = "-XX:TieredStopAtLevel=1"
 
 
 @pytest.fixture(scope="module")
 def classes(tmp_path_factory):
     folder = tmp_path_factory.mktemp("classes")
     sources = [str(path) for path in sorted(FOLDER.glob("*.java"))]
-    command = ["javac", "-Xlint:all", "-Werror", "-encoding", "UTF-8", "-cp", str(DRIVER), "-d", str(folder), *sources]
+    options = [f"-J{QUICK_JIT}", "-Xlint:all", "-Werror", "-encoding", "UTF-8"]
+    command = ["javac", *options, "-cp", str(DRIVER), "-d", str(folder), *sources]
     done = subprocess.run(command, capture_output=True, text=True, timeout=300)
     assert done.returncode == 0, done.stdout + done.stderr
     return folder
@@ -37,7 +40,7 @@ def classes(tmp_path_factory):
 
 def run(server, classes, group, options):
     done = subprocess.run(
-        ["java", "-XX:TieredStopAtLevel=1", "-Duser.timezone=Europe/Berlin", "-cp", f"{classes}:{DRIVER}", "Main", group, options],
+        ["java", QUICK_JIT, "-Duser.timezone=Europe/Berlin", "-cp", f"{classes}:{DRIVER}", "Main", group, options],
         env={**os.environ, **server.environment},
         capture_output=True,
         text=True,
