@@ -10,6 +10,28 @@ from harness import runs
 
 HERE = pathlib.Path(__file__).parent
 SECONDS = 300
+# Each of these takes more than four seconds.
+SLOW = {
+    "arrays-of-single-rows",
+    "exists-with-a-further-condition",
+    "expansions-of-long-values",
+    "functions-of-many-rows",
+    "indexes-across-types",
+    "joins-by-ranges",
+    "late-columns",
+    "lateral-in-pieces",
+    "lateral-sets-joined-by-key",
+    "lateral-sorts-by-distance",
+    "limits-from-outer-rows",
+    "long-chains-of-conditions",
+    "loops-of-many-rows",
+    "order-of-calls",
+    "order-of-function-rows",
+    "routines-in-queries",
+    "routines-in-writes",
+    "series-in-pieces",
+    "subqueries-for-many-rows",
+}
 SLOW_WITHOUT_OPTIMIZATIONS = {
     "functions-of-many-rows",
     "indexes-across-types",
@@ -27,7 +49,12 @@ def is_in_this_run(name: str) -> bool:
     return name not in SLOW_WITHOUT_OPTIMIZATIONS and zlib.crc32(name.encode()) % (10 if runs.SKIPS_SLOW else 2) == 0
 
 
-@pytest.mark.parametrize("name", sorted(path.stem for path in HERE.glob("*.sql") if is_in_this_run(path.stem)))
+NAMES = sorted(path.stem for path in HERE.glob("*.sql") if is_in_this_run(path.stem))
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.slow(share=4)) if name in SLOW else name for name in NAMES]
+)
 def test_answers_are_those_of_postgresql(server, name: str) -> None:
     run = subprocess.run(
         [HERE / "run", str(server.port), f"{name}.sql"],
