@@ -15,6 +15,9 @@ SELECT id FROM t LEFT JOIN unnest(rare) e ON true ORDER BY k LIMIT 2;
 SELECT id, e FROM t, unnest(a) e ORDER BY k, e LIMIT 3;
 SELECT id, e FROM t, unnest(a) e WHERE e = -7 ORDER BY k LIMIT 3;
 SELECT id, unnest(a) FROM (SELECT id, a FROM t ORDER BY k LIMIT 5) r LIMIT 3;
+SELECT r.id, unnest(r.a) FROM (SELECT id, a FROM t ORDER BY k LIMIT 5) r JOIN t u ON u.id = r.id LIMIT 3;
+SELECT id, unnest(a) FROM (SELECT id, a FROM t ORDER BY k LIMIT 5) r, unnest(a) e LIMIT 5;
+SELECT id, e FROM t, LATERAL (SELECT e FROM unnest(a) e WHERE e = -7) s ORDER BY k LIMIT 3;
 -- The first rows have no items, so later rounds and the complete sort follow. They must neither repeat nor lose a row that ties.
 SELECT id FROM t, unnest(rare) e ORDER BY k LIMIT 5;
 SELECT count(*), count(DISTINCT e) FROM (SELECT e FROM t, unnest(rare) e ORDER BY tie LIMIT 20) s;

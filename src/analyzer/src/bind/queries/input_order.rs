@@ -4,7 +4,6 @@
 use super::inherited_order::{is_sort_key, with_sort_keys};
 use super::positions::has_lookup;
 use crate::bind::build::{columns, project};
-use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
 use datafusion::functions_window::expr_fn::row_number;
@@ -25,7 +24,9 @@ const PLACE: &str = "number of the row in the order of the subquery that it come
 /// that the calls are aggregates over all rows.
 pub(super) fn numbered_for(input: LogicalPlan, calls: &mut [Expr], is_total: bool) -> Result<LogicalPlan> {
     let is_in_order = || is_total && is_top_k(&input) && !calls.iter().any(has_lookup);
-    if !calls.iter().any(wants_order) || calls.iter().any(takes_peers) || is_in_order() {
+    // Rows that already have hidden keys are sorted by them later, so the numbers that keep a row's items together need no order.
+    let has_keys = || input.schema().fields().iter().any(|field| is_sort_key(field.name()));
+    if !calls.iter().any(wants_order) || calls.iter().any(takes_peers) || is_in_order() || has_keys() {
         return Ok(input);
     }
     let (sorted, order) = match numbered(&input).map_err(from_datafusion)? {
@@ -51,13 +52,12 @@ pub(super) fn numbered_for(input: LogicalPlan, calls: &mut [Expr], is_total: boo
     Ok(sorted)
 }
 
-/// The plan without the columns that [`numbered_for`] has added to rows of the schema `before`. These may have had hidden columns for
-/// the query's own order, which stay.
-pub(super) fn without_numbers(plan: LogicalPlan, before: &DFSchema) -> Result<LogicalPlan> {
+/// The plan without the columns that [`numbered_for`] has added.
+pub(super) fn without_numbers(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut kept = columns(&plan);
-    let is_added =
-        |name: &str| name == PLACE || is_sort_key(name) && !before.has_column_with_unqualified_name(name);
-    kept.retain(|column| column.try_as_col().is_none_or(|column| !is_added(&column.name)));
+    kept.retain(|column| {
+        column.try_as_col().is_none_or(|column| column.name != PLACE && !is_sort_key(&column.name))
+    });
     project(plan, kept)
 }
 

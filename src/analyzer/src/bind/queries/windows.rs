@@ -31,14 +31,13 @@ pub(super) fn lift_windows(mut plan: LogicalPlan, exprs: &mut [Expr]) -> Result<
     let mut names = UniqueNames::beside(&plan);
     for (_, calls) in nodes {
         let mut planned = calls.clone();
-        let before = plan.schema().clone();
-        let width = before.fields().len();
+        let width = plan.schema().fields().len();
         let input = numbered_for(plan, &mut planned, false)?;
         let is_numbered = input.schema().fields().len() > width;
         let planned = planned.into_iter().map(|call| names.distinguish(call)).collect();
         plan = LogicalPlan::Window(Window::try_new(planned, Arc::new(input)).map_err(from_datafusion)?);
         if is_numbered {
-            plan = without_numbers(plan, &before)?;
+            plan = without_numbers(plan)?;
         }
         let mut position = position_among(&calls);
         for expr in exprs.iter_mut() {
