@@ -137,7 +137,10 @@ impl<'a> Path<'a> {
 
     /// Whether an operator rejects items.
     pub(super) fn has_filter(&self) -> bool {
-        self.any(|plan| role(plan) == Role::Filters)
+        self.any(|plan| {
+            role(plan) == Role::Filters
+                || plan.downcast_ref::<LateralApplyExec>().is_some_and(|it| tests_items(it.inner()))
+        })
     }
 
     /// The operators over another plan for their rows.
@@ -187,6 +190,13 @@ fn streams_series(query: &LogicalPlan) -> bool {
     let has_call = |expr: &Expr| expr.exists(|part| Ok(is_call(part))).unwrap_or(false);
     !matches!(query, LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_))
         && (query.expressions().iter().any(has_call) || query.inputs().into_iter().any(streams_series))
+}
+
+/// Whether a lateral query has a condition above a set-returning function.
+fn tests_items(query: &LogicalPlan) -> bool {
+    let has_unnest = |rows: &LogicalPlan| rows.exists(|it| Ok(matches!(it, LogicalPlan::Unnest(_))));
+    let is_test = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Filter(_)) && has_unnest(node)?);
+    query.exists(is_test).unwrap_or(false)
 }
 
 /// The condition over the input of an unnest under which it makes any rows.
