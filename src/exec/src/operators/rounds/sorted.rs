@@ -172,11 +172,17 @@ impl Run {
 
     /// The rows of the complete plan that no round has returned.
     fn complete(self) -> Result<(Batches, Option<Run>)> {
-        let Run { operator, task, start, returned, .. } = self;
+        let Run { operator, task, start, returned, memory, .. } = self;
         let all = (operator.rounds.execute)(operator.inputs[1].clone(), task)?;
         if operator.splits_ties {
             let mut earlier = Returned::of(&returned)?;
-            return Ok((all.map(move |rows| earlier.others(&rows?)).boxed(), None));
+            memory.resize(returned.iter().map(batch_bytes).sum());
+            let others = all.map(move |rows| {
+                // The copies of the returned rows count against the memory limit as long as the stream lives.
+                let _reserved = &memory;
+                earlier.others(&rows?)
+            });
+            return Ok((others.boxed(), None));
         }
         Ok((all.map(move |rows| operator.between(&rows?, &start, None)).boxed(), None))
     }
