@@ -51,14 +51,18 @@ impl TableWriter {
         let checks =
             RowChecks::new(binder, &target.table)?.for_insert(binder, target, insertion, |_| false)?;
         binder.check_privileges()?;
+        let filter = selection.map(|selection| filter(binder, &table, selection)).transpose()?;
+        let defaults = Defaults::new(binder, &table)?;
+        let shares_sequence = defaults.share_a_sequence(columns);
         Ok(TableWriter {
-            filter: selection.map(|selection| filter(binder, &table, selection)).transpose()?,
-            defaults: Defaults::new(binder, &table)?,
+            filter,
+            defaults,
             checks,
             references: References::of(&binder.database, &table)?,
             router: Router::of(&table),
             style: binder.style.clone(),
-            is_row_by_row: is_observed(binder, &table)
+            is_row_by_row: shares_sequence
+                || is_observed(binder, &table)
                 || reads_moving_sequence(binder, &table, 0)
                 || has_trigger_that_reads_sequences(&binder.database, &table),
             table,

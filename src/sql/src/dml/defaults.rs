@@ -43,12 +43,14 @@ impl Defaults {
         !matches!(self.sources[position].0, Source::Null)
     }
 
-    /// Whether two columns take their values from one sequence. A batch would fill one column after the other.
-    pub(super) fn share_a_sequence(&self) -> bool {
+    /// Whether two columns, other than those at the `given` positions, take their values from one sequence. A batch would fill one
+    /// column after the other.
+    pub(crate) fn share_a_sequence(&self, given: &[usize]) -> bool {
         let sequences = || {
-            self.sources
-                .iter()
-                .filter_map(|(it, _)| if let Source::Sequence(id) = it { Some(id) } else { None })
+            self.sources.iter().enumerate().filter_map(|(at, (source, _))| match source {
+                Source::Sequence(id) if !given.contains(&at) => Some(*id),
+                _ => None,
+            })
         };
         sequences().enumerate().any(|(at, id)| sequences().take(at).any(|earlier| earlier == id))
     }

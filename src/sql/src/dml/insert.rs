@@ -250,6 +250,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     {
         checks.copy_from(&bound_positions, &query.domains);
     }
+    let shares_sequence = defaults.share_a_sequence(&bound_positions);
     Ok(BoundInsert {
         returning,
         positions: bound_positions,
@@ -263,7 +264,8 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         router: Router::of(&table),
         has_effects,
         postponed,
-        is_row_by_row: binder.reads.calls(Routine::is_volatile)
+        is_row_by_row: shares_sequence
+            || binder.reads.calls(Routine::is_volatile)
             || reads_moving_sequence(binder, &table, sequence_reads),
         table,
     })

@@ -39,7 +39,7 @@ impl BoundInsert {
             && self.conflict.is_none()
             && self.checks.policies.is_none()
             && self.check_options.is_empty()
-            && !self.defaults.share_a_sequence()
+            && !self.defaults.share_a_sequence(&[])
             && self.only_row().is_some_and(|row| row.iter().all(is_compiled))
             && levels().all(|it| it.triggers.is_empty())
             && !database.has_trigger_below(self.table.id, &|_| true)
