@@ -5,6 +5,7 @@
 
 mod aggregates;
 mod casts;
+mod changed_settings;
 mod compiled;
 mod inline;
 mod invocation;

@@ -112,6 +112,9 @@ impl Analyzer<'_> {
             _ => self.subquery_rows(query)?,
         };
         let plan = self.only_column(query, rows)?;
+        if let Some(value) = self.after_changed_setting(&plan) {
+            return Ok(value);
+        }
         // Most user-defined functions are volatile only by default, so a query vector that one computes stays equal to its copies.
         // In a search, so does any other value, because a cast or a model may turn it into the query vector.
         let is_vector = SqlType::of_field(plan.schema().field(0)).is_some_and(|ty| is_vector_like(ty.leaf()));

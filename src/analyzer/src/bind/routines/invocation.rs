@@ -156,7 +156,8 @@ fn effects(plan: &LogicalPlan) -> Vec<bool> {
     }
 }
 
-fn calls_changing_function(plan: &LogicalPlan) -> bool {
+/// Whether a query calls a function that may change something.
+pub(super) fn calls_changing_function(plan: &LogicalPlan) -> bool {
     let changes =
         |part: &Expr| may_change(part) || callee_of(part).is_some_and(|(it, _)| it.routine.is_volatile());
     plan.exists(|node| Ok(node.expressions().iter().any(|expr| contains(expr, changes)))).unwrap_or(true)
