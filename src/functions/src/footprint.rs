@@ -10,8 +10,6 @@ const SEQUENCES: u8 = 2;
 const SETTINGS: u8 = 4;
 const LOCKS: u8 = 8;
 const NOTIFICATIONS: u8 = 16;
-/// The values that `nextval` has yet to return. Writes do not count as taking them, so that a call beside a write keeps its batches.
-const NEXT_VALUES: u8 = 32;
 
 const ALIAS_PREFIX: &str = "footprint ";
 
@@ -38,7 +36,8 @@ impl Footprint {
     /// The footprint of the built-in function with this name.
     pub fn named(name: &str) -> Footprint {
         match name {
-            "nextval" => Footprint::new(NEXT_VALUES, NEXT_VALUES | SEQUENCES),
+            // Its values are unique in any order, so two calls of it do not conflict.
+            "nextval" => Footprint::new(0, SEQUENCES),
             "setval" => Footprint::new(SEQUENCES, SEQUENCES),
             "currval" | "lastval" | "pg_sequence_last_value" => Footprint::new(SEQUENCES, 0),
             "set_config" => Footprint::new(SETTINGS, SETTINGS),

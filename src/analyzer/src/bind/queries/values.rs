@@ -34,13 +34,9 @@ impl Analyzer<'_> {
         }
         let width = columns.len();
         // DataFusion evaluates its own node while it plans, before a subquery has run or an outer row is there, and column by
-        // column. That keeps the order of the calls within one column.
-        let (mut earlier, mut may_run_by_columns) = (Footprint::default(), true);
-        for column in &columns {
-            let calls = column.iter().map(Footprint::of).fold(Footprint::default(), Footprint::beside);
-            may_run_by_columns &= !calls.conflicts_with(earlier);
-            earlier = earlier.beside(calls);
-        }
+        // column.
+        let calls = columns.iter().flatten().map(Footprint::of).fold(Footprint::default(), Footprint::beside);
+        let may_run_by_columns = width == 1 || !calls.has_conflict();
         let is_constant = may_run_by_columns
             && !columns.iter().flatten().any(|value| has_subquery(value) || value.contains_outer());
         let names: Vec<String> = (1..=width).map(|number| format!("column{number}")).collect();
