@@ -1,4 +1,4 @@
--- A subquery without FROM sees a setting that an earlier part of its statement has changed, and keeps its first value.
+-- An uncorrelated subquery sees a setting that an earlier part of its statement has changed, and keeps its first value.
 CREATE TABLE docs (id int, tenant int);
 INSERT INTO docs VALUES (1, 1), (2, 2), (3, 2);
 CREATE FUNCTION tenant() RETURNS int LANGUAGE sql STABLE AS $$ SELECT nullif(current_setting('app.t', true), '')::int $$;
@@ -11,6 +11,13 @@ WITH c AS (SELECT set_config('app.t', '2', true)) SELECT tenant + (SELECT tenant
 SELECT set_config('app.t', n::text, true), (SELECT current_setting('app.t')) FROM generate_series(5, 7) n;
 SELECT set_config('app.t', '2', true), id FROM docs WHERE tenant = (SELECT tenant());
 SELECT (SELECT set_config('app.t', '2', true)), (SELECT current_setting('app.t')), (SELECT set_config('app.t', '3', true));
+SELECT (SELECT tenant()), set_config('app.t', '2', true), (SELECT tenant()), set_config('app.t', '3', true), (SELECT tenant());
+SELECT set_config('app.t', '2', true), (SELECT count(*) FROM docs WHERE tenant = tenant());
+SELECT set_config('app.t', '2', true), EXISTS (SELECT FROM docs WHERE tenant = tenant() AND id = 3), 1 IN (SELECT id FROM docs WHERE tenant = tenant());
+SELECT set_config('app.t', '2', true), ARRAY(SELECT id FROM docs WHERE tenant = tenant() ORDER BY id);
+SELECT id, set_config('app.t', '2', true), (SELECT count(*) FROM docs WHERE tenant = tenant()) FROM docs ORDER BY 2, id DESC;
+SELECT id, set_config('app.t', '0', true), CASE WHEN id > 3 THEN (SELECT 1 / tenant()) END FROM docs ORDER BY id;
+SELECT s FROM (SELECT set_config('app.t', '2', true) AS s) c WHERE s::int NOT IN (SELECT id FROM docs WHERE tenant <> tenant());
 PREPARE switched(text) AS SELECT set_config('app.t', $1, true), (SELECT current_setting('app.t'));
 EXECUTE switched('2');
 EXECUTE switched('3');
@@ -32,6 +39,12 @@ CREATE POLICY own ON docs USING (tenant = (SELECT tenant()));
 SET ROLE switching_reader;
 SELECT id FROM docs;
 WITH c AS (SELECT set_config('app.t', '2', true)) SELECT id FROM c, docs ORDER BY id;
+SELECT set_config('app.t', '2', true), (SELECT count(*) FROM docs), EXISTS (SELECT FROM docs WHERE id = 1);
+PREPARE visible(text) AS SELECT set_config('app.t', $1, true), (SELECT count(*) FROM docs), ARRAY(SELECT id FROM docs ORDER BY id);
+EXECUTE visible('2');
+EXECUTE visible('1');
+EXECUTE visible('3');
+EXECUTE visible('2');
 RESET ROLE;
 DROP OWNED BY switching_reader;
 DROP ROLE switching_reader;

@@ -67,7 +67,7 @@ mod workarounds;
 pub use bm25::{IndexScope, bm25_score, is_bm25_score, to_bm25query};
 pub use compile_index::{compile_index, compile_key};
 pub use context::{FilterEncoder, QueryContext, SessionInputs, off_the_runtime};
-pub use correlated::{is_correlated, is_repeatable, is_volatile, outer_columns};
+pub use correlated::{is_correlated, is_repeatable, is_volatile, outer_columns, waits_for_setting};
 pub use cursor_rows::{CursorFetch, CursorRows, LockedRows};
 pub use effects::lock_order::LockOrder;
 pub use effects::lock_rows::{LockReader, LockedScan, lock_rows};

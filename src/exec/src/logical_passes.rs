@@ -43,8 +43,8 @@ pub(crate) const ONE_TABLE_RULES: [&str; 11] = [
 ];
 
 /// The analyzer rules for subqueries and groups, which such a query does not have.
-pub(crate) const IDLE_FOR_ONE_TABLE: [&str; 3] =
-    ["subqueries_on_demand", "operands_once", "resolve_grouping_function"];
+pub(crate) const IDLE_FOR_ONE_TABLE: [&str; 4] =
+    ["subqueries_on_demand", "subqueries_after_settings", "operands_once", "resolve_grouping_function"];
 /// The rules that only change a sort or a limit. Even an idle rule rebuilds every node.
 pub(crate) const IDLE_WITHOUT_SORT_OR_LIMIT: [&str; 5] = [
     "sorts_before_volatile",

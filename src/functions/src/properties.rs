@@ -138,6 +138,10 @@ impl Properties {
 
     /// The alias of such a call if its function is STABLE or IMMUTABLE.
     pub const DECLARED_STABLE: &str = "stable user_function";
+    /// The alias of a user-defined function that changes a setting for its caller.
+    pub const CHANGES_SETTING: &str = "changes a setting";
+    /// The alias of a user-defined function that may read a setting which an earlier part of the statement changes.
+    pub const READS_CHANGED_SETTING: &str = "reads a changed setting";
 
     /// The alias of the executor's test against the set of a long constant list, whose name varies with the list.
     pub const LIST_TEST: &str = "list test";

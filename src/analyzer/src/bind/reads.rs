@@ -19,7 +19,7 @@ pub struct Reads {
     linked: Mutex<Vec<(TableId, Option<Arc<Table>>)>>,
     /// Whether the plan depends on the whole catalog, because it reads a system relation or may look up arbitrary objects.
     pub(super) is_all: Arc<AtomicBool>,
-    /// A function of the plan holds the snapshot of the statement, or a value that it has read, so the plan serves only one execution.
+    /// A function of the plan holds the snapshot of the statement, so the plan serves only one execution.
     has_snapshot: AtomicBool,
     /// How many calls that read a sequence, such as `currval`, have been analysed.
     sequence_reads: AtomicUsize,

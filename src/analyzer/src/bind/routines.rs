@@ -5,7 +5,6 @@
 
 mod aggregates;
 mod casts;
-mod changed_settings;
 mod compiled;
 mod inline;
 mod invocation;

@@ -7,6 +7,7 @@
 //! All others run for each outer row, as a top-k subquery does. The inner query becomes a template with a placeholder for each
 //! outer column, and is optimised once. One that reads no table runs for a batch of outer rows (`batched.rs`).
 
+mod after_settings;
 mod batched;
 mod carried;
 mod flat;
@@ -21,6 +22,8 @@ mod semi;
 mod siblings;
 mod values;
 
+pub(crate) use after_settings::SubqueriesAfterSettings;
+pub use after_settings::waits_for_setting;
 pub(crate) use batched::{BatchedQuery, OuterRows};
 pub(crate) use join::{first_for_each, for_one_row, referring, with_outer_row};
 pub(crate) use on_demand::SubqueriesOnDemand;

@@ -3,6 +3,7 @@
 
 use super::growing_filter::GrowingFilterExec;
 use super::lock_exec::LockRowsExec;
+use super::shared_query::shared_input;
 use crate::expressions::effects::calls;
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::rounds::{SortedRoundsExec, is_repeatable};
@@ -75,7 +76,7 @@ struct Above {
 /// The plan with single rows where its effects need them, and whether it now works row by row. `whole` is the plan that it is a part of.
 fn paced(mut node: Plan, demand: Demand, above: Above, whole: &Plan) -> Result<(Plan, bool)> {
     let demand = if node.fetch().is_some() { demand.max(Demand::Counted) } else { demand };
-    let (mut inputs, mut is_paced, own) = (Vec::new(), false, footprint(&node));
+    let (mut inputs, mut is_paced, own) = (Vec::new(), false, own_footprint(&node));
     let pairs_partitions = node.children().len() > 1 || above.pairs_partitions && role(&node) != Role::Moves;
     for (at, input) in node.children().into_iter().enumerate() {
         let streams = of_input(&node, at, Demand::Unknown) != Demand::All;
@@ -120,6 +121,14 @@ fn paced(mut node: Plan, demand: Demand, above: Above, whole: &Plan) -> Result<(
         Some(filter) if is_paced && is_awaited => (Arc::new(filter.with_batch_size(1)?), true),
         _ => (node, is_paced),
     })
+}
+
+/// A subquery that runs on first use must see the settings of the first row, and not those that the rest of its batch leaves.
+fn own_footprint(node: &Plan) -> Footprint {
+    let runs_on_first_use = node
+        .downcast_ref::<LateralApplyExec>()
+        .is_some_and(|apply| apply.outer_values().is_empty() && shared_input(apply.inner()).is_some());
+    if runs_on_first_use { footprint(node).beside(Footprint::READS_SETTINGS) } else { footprint(node) }
 }
 
 fn of_input(node: &Plan, input: usize, demand: Demand) -> Demand {

@@ -3,7 +3,9 @@
 //! Every rule is named here, so that an upgrade of DataFusion enables nothing by itself. The tests fail when DataFusion adds, removes or
 //! renames a rule. `docs/internals/optimizer.md` records what each rule was checked for.
 
-use crate::correlated::{CorrelatedToJoins, FiltersBeforeSubqueries, SubqueriesOnDemand};
+use crate::correlated::{
+    CorrelatedToJoins, FiltersBeforeSubqueries, SubqueriesAfterSettings, SubqueriesOnDemand,
+};
 use crate::effects::lock_rules::{NarrowLocks, PrepareRechecks};
 use crate::effects::on_demand::EffectsOnDemand;
 use crate::index_plans::first_rows::FirstRowsByIndex;
@@ -96,6 +98,7 @@ pub(crate) fn analysis() -> Vec<Analysis> {
     vec![
         Arc::new(SubqueriesOnDemand),
         Arc::new(PrepareRechecks),
+        Arc::new(SubqueriesAfterSettings),
         Arc::new(CorrelatedToJoins),
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(OperandsOnce),

@@ -62,11 +62,17 @@ impl Analyzer<'_> {
     ) -> Result<AnalyzedQuery> {
         let is_same =
             |(known, rows): &&(ast::Query, AnalyzedQuery)| known == query && may_be_shared(&rows.plan);
+        // An output column that follows a change of a setting may have another value than its earlier copy.
+        let follows_change =
+            self.scope.clause == Clause::Select && self.binder.functions.has_changed_setting();
         if let Some((_, rows)) = self.scope.subqueries.iter().find(is_same) {
             let rows = rows.clone();
             // The names of a repeated subquery have positions of their own.
-            if self.binder.is_resolving() {
-                self.query(query, Untyped::AsText)?;
+            if self.binder.is_resolving() || follows_change {
+                let again = self.query(query, Untyped::AsText)?;
+                if follows_change && quiver_exec::is_volatile(&again.plan) {
+                    return Ok(again);
+                }
             }
             return Ok(rows);
         }
@@ -112,9 +118,6 @@ impl Analyzer<'_> {
             _ => self.subquery_rows(query)?,
         };
         let plan = self.only_column(query, rows)?;
-        if let Some(value) = self.after_changed_setting(&plan) {
-            return Ok(value);
-        }
         // Most user-defined functions are volatile only by default, so a query vector that one computes stays equal to its copies.
         // In a search, so does any other value, because a cast or a model may turn it into the query vector.
         let is_vector = SqlType::of_field(plan.schema().field(0)).is_some_and(|ty| is_vector_like(ty.leaf()));
@@ -166,7 +169,10 @@ impl Analyzer<'_> {
         }
         let plan = self.subplan(query, 1)?;
         let operand = self.expr(operand)?;
-        self.for_clause(subquery_forms::within(operand, plan, negated, &self.typing())?)
+        // A join might read the subquery before the setting changes, whereas a value can wait for its first use.
+        let waits = self.binder.functions.has_changed_setting() && quiver_exec::waits_for_setting(&plan);
+        let test = subquery_forms::within(operand, plan, negated, &self.typing())?;
+        if waits { subquery_forms::as_value(test) } else { self.for_clause(test) }
     }
 
     /// Keeps IN or EXISTS unchanged in a filter, and converts it to a value in any other clause.

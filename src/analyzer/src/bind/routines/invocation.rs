@@ -42,9 +42,11 @@ impl Binder {
     /// Whether a STABLE function may read a setting that an earlier part of the statement changes, and so cannot run once in
     /// advance.
     pub(super) fn must_see_new_setting(&self, routine: &Routine) -> bool {
-        routine.volatility == RoutineVolatility::Stable
-            && self.functions.has_changed_setting()
-            && crate::routine_words::reads_setting(&self.database, routine)
+        routine.volatility == RoutineVolatility::Stable && self.reads_changed_setting(routine)
+    }
+
+    fn reads_changed_setting(&self, routine: &Routine) -> bool {
+        self.functions.has_changed_setting() && crate::routine_words::reads_setting(&self.database, routine)
     }
 
     /// With `is_for_each_row`, a call is not folded into a constant even if its arguments are constants.
@@ -52,7 +54,9 @@ impl Binder {
         let RoutineCall { callee, args, .. } = call;
         let routine = &callee.routine;
         self.reads.calls.lock().push(routine.clone());
-        if crate::routine_words::changes_setting(&self.database, routine) {
+        let reads_changed_setting = self.reads_changed_setting(routine);
+        let changes_setting = crate::routine_words::changes_setting(&self.database, routine);
+        if changes_setting {
             self.functions.note_changed_setting();
         }
         let is_for_each_row = is_for_each_row || self.must_see_new_setting(routine);
@@ -70,12 +74,16 @@ impl Binder {
             Volatility::Stable
         };
         let schema = self.database.schemas.get(&routine.schema).map_or("", |it| &it.name);
-        let declared_stable = (!routine.is_volatile()).then(|| Properties::DECLARED_STABLE.to_owned());
+        let marks = [
+            (!routine.is_volatile()).then_some(Properties::DECLARED_STABLE),
+            changes_setting.then_some(Properties::CHANGES_SETTING),
+            reads_changed_setting.then_some(Properties::READS_CHANGED_SETTING),
+        ];
         let footprint = Footprint::alias(crate::routine_words::footprints(&self.database, routine));
         let invocation = Invocation {
             name: format!("user_function {schema}.{}", routine.name),
             is_for_each_row: is_for_each_row || routine.is_volatile(),
-            aliases: declared_stable.into_iter().chain([footprint]).collect(),
+            aliases: marks.into_iter().flatten().map(str::to_owned).chain([footprint]).collect(),
             callee: Arc::new(Callee { kind, ..callee }),
             site: self.site.clone().unwrap_or_default(),
             signature: Signature::one_of(
@@ -156,8 +164,7 @@ fn effects(plan: &LogicalPlan) -> Vec<bool> {
     }
 }
 
-/// Whether a query calls a function that may change something.
-pub(super) fn calls_changing_function(plan: &LogicalPlan) -> bool {
+fn calls_changing_function(plan: &LogicalPlan) -> bool {
     let changes =
         |part: &Expr| may_change(part) || callee_of(part).is_some_and(|(it, _)| it.routine.is_volatile());
     plan.exists(|node| Ok(node.expressions().iter().any(|expr| contains(expr, changes)))).unwrap_or(true)
