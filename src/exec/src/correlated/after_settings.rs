@@ -15,7 +15,7 @@ use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, Projection};
+use datafusion::logical_expr::{Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Projection};
 use datafusion::optimizer::AnalyzerRule;
 use quiver_functions::Properties;
 use std::sync::Arc;
@@ -79,17 +79,39 @@ fn in_projection(list: Projection, mut has_changed: bool) -> Result<LogicalPlan>
 
 /// The other conditions are applied first, so that they still reach scans and joins.
 fn in_filter(filter: &Filter) -> Result<LogicalPlan> {
-    let (waiting, plain): (Vec<Expr>, Vec<Expr>) =
-        split_conjunction_owned(filter.predicate.clone()).into_iter().partition(has_waiting);
     let mut row = Row::over(&filter.input);
+    let (mut waiting, mut plain): (Vec<Expr>, Vec<Expr>) = (Vec::new(), Vec::new());
+    for condition in split_conjunction_owned(filter.predicate.clone()) {
+        if !has_waiting(&condition) {
+            plain.push(condition);
+        } else if may_be_join_key(&condition) && changing_side(&row.plan).is_some() {
+            plain.push(row.with_values_below_joins(condition)?);
+        } else {
+            waiting.push(condition);
+        }
+    }
     if let Some(plain) = conjunction(plain) {
-        row.plan = LogicalPlan::Filter(Filter::try_new(plain, filter.input.clone())?);
+        let input = Arc::new(std::mem::take(&mut row.plan));
+        row.plan = LogicalPlan::Filter(Filter::try_new(plain, input)?);
     }
     let plan = match conjunction(waiting).map(|all| row.with_values(all, &Reach::ALL_ROWS)).transpose()? {
         Some(condition) => LogicalPlan::Filter(Filter::try_new(condition, Arc::new(row.plan))?),
         None => row.plan,
     };
     columns_of(filter.input.schema(), plan)
+}
+
+fn may_be_join_key(condition: &Expr) -> bool {
+    let Expr::BinaryExpr(both) = condition else { return false };
+    both.op == Operator::Eq && both.left.any_column_refs() && both.right.any_column_refs()
+}
+
+/// An inner join of which only one side changes a setting, and whether that side is the left one.
+fn changing_side(plan: &LogicalPlan) -> Option<(Join, bool)> {
+    let LogicalPlan::Join(join) = plan else { return None };
+    let (in_left, in_right) = (has_part(&join.left, changes_setting), has_part(&join.right, changes_setting));
+    let is_lateral = in_right && is_correlated(&join.right);
+    (join.join_type == JoinType::Inner && in_left != in_right && !is_lateral).then(|| (join.clone(), in_left))
 }
 
 fn in_aggregate(groups: &Aggregate) -> Result<LogicalPlan> {
@@ -117,6 +139,20 @@ struct Row {
 impl Row {
     fn over(input: &LogicalPlan) -> Row {
         Row { plan: input.clone(), shared: Vec::new() }
+    }
+
+    /// Adds the columns for a condition to the side of the joins that changes the setting. Above the joins, the condition could not be
+    /// their key, and would have to test every pair of rows.
+    fn with_values_below_joins(&mut self, condition: Expr) -> Result<Expr> {
+        let Some((mut join, is_left)) = changing_side(&self.plan) else {
+            return self.with_values(condition, &Reach::ALL_ROWS);
+        };
+        let side = if is_left { &mut join.left } else { &mut join.right };
+        self.plan = Arc::unwrap_or_clone(std::mem::take(side));
+        let condition = self.with_values_below_joins(condition)?;
+        *side = Arc::new(std::mem::take(&mut self.plan));
+        self.plan = with_own_schema(LogicalPlan::Join(join))?;
+        Ok(condition)
     }
 
     /// Computes the volatile ones of some outputs before the next subquery, and replaces them with columns.
