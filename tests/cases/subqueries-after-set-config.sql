@@ -18,6 +18,9 @@ SELECT set_config('app.t', '2', true), ARRAY(SELECT id FROM docs WHERE tenant = 
 SELECT id, set_config('app.t', '2', true), (SELECT count(*) FROM docs WHERE tenant = tenant()) FROM docs ORDER BY 2, id DESC;
 SELECT id, set_config('app.t', '0', true), CASE WHEN id > 3 THEN (SELECT 1 / tenant()) END FROM docs ORDER BY id;
 SELECT s FROM (SELECT set_config('app.t', '2', true) AS s) c WHERE s::int NOT IN (SELECT id FROM docs WHERE tenant <> tenant());
+-- A condition that reads no column is tested before FROM.
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT count(*) FROM c, docs WHERE (SELECT tenant()) = 2;
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT count(*) FROM c, docs WHERE EXISTS (SELECT FROM docs WHERE tenant = tenant() AND id = 3);
 -- Such a subquery in the key of a join must not make it test every pair of rows.
 WITH c AS (SELECT set_config('app.t', '2', true))
 SELECT count(*), min(a) FROM c, generate_series(1, 50000) a, generate_series(1, 50000) b WHERE b = a + (SELECT tenant());

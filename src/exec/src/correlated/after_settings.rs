@@ -81,8 +81,11 @@ fn in_projection(list: Projection, mut has_changed: bool) -> Result<LogicalPlan>
 fn in_filter(filter: &Filter) -> Result<LogicalPlan> {
     let mut row = Row::over(&filter.input);
     let (mut waiting, mut plain): (Vec<Expr>, Vec<Expr>) = (Vec::new(), Vec::new());
+    let is_changed_below = has_part(&filter.input, changes_setting);
     for condition in split_conjunction_owned(filter.predicate.clone()) {
-        if !has_waiting(&condition) {
+        // PostgreSQL tests a condition that reads no column once, before it reads FROM.
+        let is_tested_first = is_changed_below && !condition.any_column_refs();
+        if is_tested_first || !has_waiting(&condition) {
             plain.push(condition);
         } else if may_be_join_key(&condition) && changing_side(&row.plan).is_some() {
             plain.push(row.with_values_below_joins(condition)?);
@@ -202,7 +205,16 @@ fn has_waiting(expr: &Expr) -> bool {
 }
 
 fn changes_setting(part: &Expr) -> bool {
-    is_call(part, "set_config", Properties::CHANGES_SETTING)
+    is_call(part, "set_config", Properties::CHANGES_SETTING) && !tunes_search(part)
+}
+
+/// Whether a call sets a parameter of vector searches. No policy reads these, and one that waited would cost the search its indexes.
+fn tunes_search(part: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = part else { return false };
+    let Some(Expr::Literal(name, _)) = call.args.first().filter(|_| call.name() == "set_config") else {
+        return false;
+    };
+    name.try_as_str().flatten().is_some_and(|name| name.starts_with("hnsw.") || name.starts_with("ivfflat."))
 }
 
 fn reads_setting(part: &Expr) -> bool {
