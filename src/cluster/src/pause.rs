@@ -28,7 +28,7 @@ impl BootTime {
 
 fn since_boot() -> Duration {
     #[cfg(test)]
-    if let Some(clock) = crate::simulation::clock() {
+    if let Some(clock) = simulated_clock() {
         return clock.now();
     }
     quiver_raft::boot_time()
@@ -37,7 +37,7 @@ fn since_boot() -> Duration {
 /// The current time, on the simulated clock if there is one.
 pub(crate) fn now() -> Instant {
     #[cfg(test)]
-    if let Some(clock) = crate::simulation::clock() {
+    if let Some(clock) = simulated_clock() {
         static START: std::sync::LazyLock<Instant> = std::sync::LazyLock::new(Instant::now);
         return *START + clock.now();
     }
@@ -47,14 +47,17 @@ pub(crate) fn now() -> Instant {
 /// Sleeps for `time`, on the simulated clock if there is one.
 pub(crate) async fn pause(time: Duration) {
     #[cfg(test)]
-    if let Some(clock) = crate::simulation::clock() {
+    if let Some(clock) = simulated_clock() {
         return clock.sleep(time).await;
     }
     tokio::time::sleep(time).await;
 }
 
+#[cfg(test)]
+use crate::simulation::clock as simulated_clock;
+
 /// Whether a simulation runs on this thread.
 #[cfg(test)]
 pub(crate) fn is_simulated() -> bool {
-    crate::simulation::clock().is_some()
+    simulated_clock().is_some()
 }
