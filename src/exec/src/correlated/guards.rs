@@ -10,20 +10,20 @@ use datafusion::logical_expr::{Expr, Operator, lit};
 use quiver_functions::window_filter;
 
 /// The rows of a plan for which a part of an expression is evaluated.
-pub(super) struct Reach {
+pub(crate) struct Reach {
     /// A condition that holds for all these rows, unless any row may be one.
-    pub(super) when: Option<Expr>,
+    pub(crate) when: Option<Expr>,
     /// Whether it holds for no other rows. If it does, it may fail on one of those.
     pub(super) is_exact: bool,
 }
 
 impl Reach {
-    pub(super) const ALL_ROWS: Reach = Reach { when: None, is_exact: true };
+    pub(crate) const ALL_ROWS: Reach = Reach { when: None, is_exact: true };
     pub(super) const UNKNOWN_ROWS: Reach = Reach { when: None, is_exact: false };
 }
 
 /// A plan that gains a column for each subquery.
-pub(super) trait SubqueryColumns {
+pub(crate) trait SubqueryColumns {
     /// Whether an expression has a subquery that is to be replaced.
     fn is_replaced_in(&self, expr: &Expr) -> bool;
 

@@ -7,7 +7,6 @@
 //! All others run for each outer row, as a top-k subquery does. The inner query becomes a template with a placeholder for each
 //! outer column, and is optimised once. One that reads no table runs for a batch of outer rows (`batched.rs`).
 
-mod after_settings;
 mod batched;
 mod carried;
 mod flat;
@@ -22,12 +21,12 @@ mod semi;
 mod siblings;
 mod values;
 
-pub(crate) use after_settings::SubqueriesAfterSettings;
-pub use after_settings::waits_for_setting;
 pub(crate) use batched::{BatchedQuery, OuterRows};
+pub(crate) use guards::{Reach, SubqueryColumns};
 pub(crate) use join::{first_for_each, for_one_row, referring, with_outer_row};
 pub(crate) use on_demand::SubqueriesOnDemand;
 pub(crate) use rule::{CorrelatedToJoins, FiltersBeforeSubqueries};
+pub(crate) use scope::with_own_schema;
 
 /// The outer columns that a subquery reads, including those that its own subqueries read.
 pub fn outer_columns(subquery: &LogicalPlan) -> Vec<Column> {
@@ -106,7 +105,7 @@ impl LateralApply {
     }
 
     /// Adds a column to `outer`: the value of a subquery, or whether it has rows.
-    fn of_value(
+    pub(crate) fn of_value(
         outer: LogicalPlan,
         subquery: &LogicalPlan,
         exists: bool,

@@ -138,7 +138,7 @@ impl Scopes<'_> {
 }
 
 /// Recomputes a node's schema from its inputs and expressions.
-pub(super) fn with_own_schema(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn with_own_schema(plan: LogicalPlan) -> Result<LogicalPlan> {
     match plan {
         // DataFusion does not recompute the schema of a union.
         LogicalPlan::Union(union) => Union::try_new_with_loose_types(union.inputs).map(LogicalPlan::Union),

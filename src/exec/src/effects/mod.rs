@@ -1,6 +1,7 @@
 //! The parts of a plan whose effects others can observe: row locks, and calls of functions such as `nextval`. They must run only for the
 //! rows that are pulled from them, and only once for each of these.
 
+pub(crate) mod after_settings;
 mod growing_filter;
 pub(crate) mod lock_exec;
 pub(crate) mod lock_order;

@@ -3,9 +3,8 @@
 //! Every rule is named here, so that an upgrade of DataFusion enables nothing by itself. The tests fail when DataFusion adds, removes or
 //! renames a rule. `docs/internals/optimizer.md` records what each rule was checked for.
 
-use crate::correlated::{
-    CorrelatedToJoins, FiltersBeforeSubqueries, SubqueriesAfterSettings, SubqueriesOnDemand,
-};
+use crate::correlated::{CorrelatedToJoins, FiltersBeforeSubqueries, SubqueriesOnDemand};
+use crate::effects::after_settings::SubqueriesAfterSettings;
 use crate::effects::lock_rules::{NarrowLocks, PrepareRechecks};
 use crate::effects::on_demand::EffectsOnDemand;
 use crate::index_plans::first_rows::FirstRowsByIndex;

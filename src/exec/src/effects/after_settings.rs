@@ -5,10 +5,10 @@
 //! would read the rows of the previous tenant. Such a subquery becomes a shared query below a [`LateralApply`] instead. The first row that
 //! reaches that node runs the query, and all later rows get the same value.
 
-use super::guards::{Reach, SubqueryColumns};
-use super::scope::with_own_schema;
-use super::{LateralApply, applied, columns_of, is_correlated, is_outer_value};
-use crate::effects::shared_query::{shared_in_one_plan, shared_input};
+use super::shared_query::{shared_in_one_plan, shared_input};
+use crate::correlated::{
+    LateralApply, Reach, SubqueryColumns, applied, columns_of, is_correlated, is_outer_value, with_own_schema,
+};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
