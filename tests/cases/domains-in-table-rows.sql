@@ -40,3 +40,43 @@ SELECT count(*) FROM generate_series(-20, 79) n WHERE assigned('field', n) = 're
 CREATE FUNCTION negate() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.a := -NEW.a; NEW.a := -NEW.a; RETURN NEW; END $$;
 CREATE TRIGGER negate BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION negate();
 INSERT INTO t VALUES (1, 1, NULL);
+
+-- A record takes the domains of the row that it holds.
+CREATE DOMAIN price AS numeric(10, 2) CHECK (VALUE > 0);
+CREATE TYPE pair AS (a positive, b int);
+CREATE FUNCTION in_record(how text, n int) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE r record; other record; c CURSOR FOR SELECT * FROM t;
+BEGIN
+    CASE how
+        WHEN 'into' THEN SELECT * INTO r FROM t;
+        WHEN 'loop' THEN FOR r IN SELECT b, a FROM t LOOP END LOOP;
+        WHEN 'cast' THEN SELECT 1::positive AS a INTO r;
+        WHEN 'numeric' THEN SELECT 1::price AS a INTO r;
+        WHEN 'execute' THEN EXECUTE 'SELECT a FROM t WHERE b > ' || -abs(n) INTO r;
+        WHEN 'fetch' THEN OPEN c; FETCH c INTO r; CLOSE c;
+        WHEN 'copy' THEN SELECT * INTO other FROM t; r := other;
+        WHEN 'composite' THEN r := ROW(1, 1)::pair;
+        WHEN 'table' THEN r := ROW(1, 1, NULL)::t;
+    END CASE;
+    r.a := n;
+    RETURN 'accepted';
+EXCEPTION WHEN check_violation THEN RETURN 'refused';
+END $$;
+SELECT how, in_record(how, 2), in_record(how, -1)
+FROM unnest('{into,loop,cast,numeric,execute,fetch,copy,composite,table}'::text[]) how;
+SELECT count(*) FROM generate_series(-20, 79) n WHERE in_record('execute', n) = 'refused';
+DO $$ DECLARE r record; BEGIN SELECT * INTO r FROM t; r.list := ARRAY[1, -1]; END $$;
+DO $$ DECLARE r record; BEGIN SELECT * INTO r FROM t; SELECT -1, -1 INTO r.b, r.a; END $$;
+DO $$ DECLARE r record; BEGIN SELECT * INTO r FROM t; r.b := -1; r.a := NULL; END $$;
+DO $$ DECLARE r record; BEGIN SELECT a INTO r FROM t; SELECT a + 0 AS a INTO r FROM t; r.a := -1; END $$;
+
+-- Rows of two queries differ only in their domains. The first call has none, because PostgreSQL keeps the plan of its assignment.
+CREATE FUNCTION of_either(n int) RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE r record;
+BEGIN
+    IF n % 2 = 0 THEN SELECT a + 0 AS a INTO r FROM t; ELSE SELECT a INTO r FROM t; END IF;
+    r.a := -1;
+    RETURN 'accepted';
+EXCEPTION WHEN check_violation THEN RETURN 'refused';
+END $$;
+SELECT of_either(n), count(*) FROM generate_series(0, 199) n GROUP BY 1 ORDER BY 1;

@@ -11,6 +11,7 @@
 //! | `lockstep.rs` | Calls that run together, with an array of values in each variable |
 //! | `items.rs` | Array variables that are changed item by item |
 //! | `cell.rs` | The contents of variables, in the form that the scalar evaluator reads |
+//! | `record_checks.rs` | The domains of the fields of `record` variables |
 //! | `cursors.rs` | OPEN, FETCH, MOVE and CLOSE |
 //! | `messages.rs` | RAISE, ASSERT and GET DIAGNOSTICS |
 //! | `results.rs` | The results of calls, in memory or in a file |
@@ -26,6 +27,7 @@ mod insert_batch;
 mod items;
 mod lockstep;
 mod messages;
+mod record_checks;
 mod results;
 mod sql;
 mod validate;

@@ -126,6 +126,15 @@ impl Analyzed {
             .is_some_and(|plan| matches!(plan.bound, Bound::Query(_)) && !plan.locked.is_empty())
     }
 
+    /// The domain of each of the first columns of a query. The list is empty if no column has one.
+    pub(crate) fn column_domains(&self) -> Vec<Option<u32>> {
+        let plan = self.plan.lock();
+        match plan.as_ref().map(|plan| &plan.bound) {
+            Some(Bound::Query(query)) if query.domains.iter().any(Option::is_some) => query.domains.clone(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Whether the analysis is still valid for the current catalog and settings.
     pub(crate) fn is_current(&self, ctx: &StatementContext<'_>) -> bool {
         self.plan.lock().as_ref().is_some_and(|plan| plan.is_current(ctx) && !plan.has_older_literals)

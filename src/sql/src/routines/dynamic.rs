@@ -163,7 +163,9 @@ impl Frame<'_> {
             let shared = statement::analyze_shared(&mut self.ctx, written, &mut shape)?;
             kept.shapes.put(written, shape);
             if let Some(shared) = shared {
-                (lifted, prepared) = (shared.0, Some(Prepared::new(shared.1, None)));
+                let new = Prepared::new(shared.1, None);
+                self.compiled.record_checks.note(&new.row_type, new.analyzed.column_domains());
+                (lifted, prepared) = (shared.0, Some(new));
             }
         }
         let Some(prepared) = prepared else { return Ok(None) };

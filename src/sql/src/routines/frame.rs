@@ -5,6 +5,7 @@ use super::control::Flow;
 use super::dynamic::KeptStatements;
 use super::insert_batch::InsertBatch;
 use super::lockstep::{Costs, Joined, check_effect};
+use super::record_checks::RecordChecks;
 use super::results::Results;
 use super::sql::{Prepared, ResultRows};
 use super::value::{Value, fields_of, mismatch, repeated};
@@ -101,6 +102,7 @@ pub(super) struct Compiled {
     pub joined: Vec<Joined>,
     pub costs: Costs,
     pub executed: KeptStatements,
+    pub record_checks: RecordChecks,
     /// The Arrow type of a call's result.
     pub value_type: DataType,
     /// The type of each variable, once its declaration has run. A `record` has none, and takes the type of each value.
@@ -154,6 +156,7 @@ impl Compiled {
             joined: vec![Joined::default(); program.fragments.len()],
             costs: Costs::default(),
             executed: KeptStatements::default(),
+            record_checks: RecordChecks::default(),
         })
     }
 
@@ -555,9 +558,13 @@ impl<'a> Frame<'a> {
         match target.field.as_ref().map(|_| self.locate(target)).transpose()? {
             Some((record, Some(at))) => {
                 let record = record.with_field(at, value, &self.ctx)?;
-                if let Some(declared) = &self.compiled.declared[target.slot] {
-                    let checks = declared.columns.as_ref().and_then(|it| it.of_field(at));
-                    declared.check(checks, record.array.as_struct().column(at), &self.ctx)?;
+                let checks = match &self.compiled.declared[target.slot] {
+                    Some(declared) => declared.columns.clone(),
+                    None => self.compiled.record_checks.of(&record.ty, &self.ctx)?,
+                };
+                if let Some(checks) = checks.as_ref().and_then(|it| it.of_field(at)) {
+                    let _calls = self.ctx.open_calls(true);
+                    checks.check_assigned(record.array.as_struct().column(at))?;
                 }
                 self.set(target.slot, &record)
             }

@@ -306,7 +306,9 @@ impl Frame<'_> {
         self.ctx.variables = variables;
         let analyzed = statement::analyze(&mut self.ctx, parsed, declared).await;
         let (variables, analyzed) = (self.ctx.variables.take(), analyzed?);
-        Ok(Prepared::new(analyzed, variables))
+        let prepared = Prepared::new(analyzed, variables);
+        self.compiled.record_checks.note(&prepared.row_type, prepared.analyzed.column_domains());
+        Ok(prepared)
     }
 
     pub(super) fn parameters(&self, prepared: &Prepared) -> Result<Vec<ArrayRef>> {

@@ -95,6 +95,27 @@ impl DomainChecks {
         Ok(Self::of_new_value(binder, ty, None)?.and_then(Self::lasting))
     }
 
+    /// As [`Self::of_stored_row`], for any row that a `record` variable can hold. If the row type has no name, `domains` has
+    /// the domain of each of its first fields.
+    pub fn of_record(binder: &Binder, ty: &SqlType, domains: &[Option<u32>]) -> Result<Option<DomainChecks>> {
+        let fields = match ty {
+            SqlType::Record(row) if row.oid.is_none() => &row.fields,
+            _ => return Ok(Self::of_new_value(binder, ty, None)?.and_then(Self::lasting)),
+        };
+        let mut parts = Vec::new();
+        for (at, (_, field)) in fields.iter().enumerate() {
+            // A query can return a value in another Arrow type than its domain has, and only numerics are converted.
+            let is_readable = |oid: &u32| {
+                binder.database.domains.get(oid).is_none_or(|domain| {
+                    matches!(field, SqlType::Numeric(_)) || domain.base.arrow_type() == field.arrow_type()
+                })
+            };
+            let declared = domains.get(at).copied().flatten().filter(is_readable);
+            parts.extend(Self::of(binder, field, declared)?.map(|it| (at, it)));
+        }
+        Ok(DomainChecks { ty: ty.clone(), own: None, parts }.lasting())
+    }
+
     fn lasting(self) -> Option<DomainChecks> {
         let own = self.own.and_then(|mut own| {
             own.checks.retain(|check| check.is_lasting);
@@ -201,7 +222,8 @@ impl Conditions {
         if self.checks.is_empty() {
             return Ok(());
         }
-        let batch = RecordBatch::try_new(self.schema.clone(), vec![values.clone()])?;
+        let column = quiver_base::numeric::convert(values, self.schema.field(0).data_type())?;
+        let batch = RecordBatch::try_new(self.schema.clone(), vec![column])?;
         for Condition { name: constraint, expr, .. } in &self.checks {
             let passes = expr.evaluate(&batch).and_then(|it| it.into_array(values.len()));
             if passes.map_err(from_datafusion)?.as_boolean().iter().any(|passes| passes == Some(false)) {
