@@ -26,6 +26,32 @@ WITH c AS (SELECT set_config('app.t', '2', true))
 SELECT count(*), min(a) FROM c, generate_series(1, 50000) a, generate_series(1, 50000) b WHERE b = a + (SELECT tenant());
 WITH c AS (SELECT set_config('app.t', '2', true))
 SELECT a.id, b.id FROM c, docs a, docs b WHERE a.id = b.id + (SELECT tenant()) AND a.tenant = (SELECT tenant()) AND b.id < 3;
+-- Every clause sees a change that a relation with one row makes.
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT d.id FROM c JOIN docs d ON d.tenant = (SELECT tenant()) ORDER BY 1;
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT c.*, v.* FROM c, (VALUES ((SELECT tenant()))) v;
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT id, sum(id * (SELECT tenant())) OVER (ORDER BY id) FROM c, docs ORDER BY 1;
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT (SELECT tenant()), count(*) FROM c, docs GROUP BY ROLLUP (tenant) ORDER BY 2;
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT id FROM c, docs WHERE (tenant, id) IN (SELECT tenant(), 3);
+WITH c AS (SELECT set_config('app.t', '2', true)) UPDATE docs SET tenant = (SELECT tenant()) FROM c WHERE id = 3 RETURNING tenant, (SELECT tenant());
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT count(*) FROM c, generate_series(1, 50000) a
+WHERE a IN (SELECT b * tenant() FROM generate_series(1, 50000) b);
+SELECT s, set_config, (SELECT tenant()) FROM set_config('app.u', '3', true) s, set_config('app.t', current_setting('app.u'), true);
+SELECT (SELECT tenant()), n FROM (SELECT set_config('app.t', (SELECT max(id)::text FROM docs), true), 1.5::numeric(3, 1) + 1) s (t, n);
+-- The change may also come from the rows of a table, and a later one does not overtake it.
+WITH c AS (SELECT set_config('app.t', tenant::text, true) FROM docs WHERE id = 3)
+SELECT id FROM c, docs WHERE tenant = (SELECT tenant()) ORDER BY id;
+SELECT s, tenant FROM docs, set_config('app.t', tenant::text, true) s ORDER BY id;
+-- A relation that is not read changes nothing.
+BEGIN;
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT tenant();
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT FROM c LIMIT 0;
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT count(*) FROM c WHERE tenant() = 2;
+PREPARE unused AS WITH c AS (SELECT set_config('app.t', '2', true)) SELECT FROM c;
+DO $$ BEGIN EXECUTE $q$EXPLAIN WITH c AS (SELECT set_config('app.t', '2', true)) SELECT FROM c, docs$q$; END $$;
+SELECT tenant();
+DO $$ BEGIN EXECUTE $q$EXPLAIN ANALYZE WITH c AS (SELECT set_config('app.t', '2', true)) SELECT FROM c, docs$q$; END $$;
+SELECT tenant();
+ROLLBACK;
 PREPARE switched(text) AS SELECT set_config('app.t', $1, true), (SELECT current_setting('app.t'));
 EXECUTE switched('2');
 EXECUTE switched('3');
@@ -53,6 +79,44 @@ EXECUTE visible('2');
 EXECUTE visible('1');
 EXECUTE visible('3');
 EXECUTE visible('2');
+RESET ROLE;
+-- The policies of a statement's target see the new tenant too.
+GRANT ALL ON docs TO switching_reader;
+CREATE FUNCTION enter(wanted int) RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM set_config('app.t', wanted::text, true); END $$;
+CREATE FUNCTION touched(wanted text, least_id int) RETURNS int[] LANGUAGE plpgsql AS $$
+DECLARE
+    ids int[];
+BEGIN
+    WITH c AS (SELECT set_config('app.t', wanted, true)), u AS (UPDATE docs SET id = id FROM c WHERE id >= least_id RETURNING id)
+    SELECT array_agg(id ORDER BY id) INTO ids FROM u;
+    RETURN ids;
+END $$;
+-- In WHERE, the name of the second parameter means the column.
+CREATE FUNCTION counted(wanted text, id int) RETURNS bigint LANGUAGE sql AS $$
+    SELECT count(*) FROM set_config('app.t', wanted, true), docs WHERE id > 1
+$$;
+SET ROLE switching_reader;
+BEGIN; WITH c AS (SELECT set_config('app.t', '2', true)) DELETE FROM docs USING c RETURNING id; ROLLBACK;
+BEGIN; WITH c AS (SELECT set_config('app.t', '2', true)) DELETE FROM docs WHERE EXISTS (SELECT FROM c) RETURNING id; ROLLBACK;
+BEGIN; DELETE FROM docs USING set_config('app.t', '2', true) RETURNING id; ROLLBACK;
+BEGIN; DELETE FROM docs USING enter(2) RETURNING id; ROLLBACK;
+BEGIN; UPDATE docs SET id = id + 10 FROM (SELECT set_config('app.t', '2', true)) c WHERE 1 = 1 RETURNING id; ROLLBACK;
+BEGIN; WITH c AS (SELECT set_config('app.t', '2', true)) INSERT INTO docs SELECT 4, 2 FROM c RETURNING id; ROLLBACK;
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT id FROM docs, c ORDER BY id;
+WITH c AS (SELECT set_config('app.t', '2', true)) SELECT id FROM c, docs ORDER BY id FOR UPDATE OF docs;
+SELECT touched('2', 1), touched('1', 1), touched('2', 3), touched('3', 1);
+SELECT counted('2', 0), counted('1', 5), counted('2', 0);
+PREPARE touch(text, int) AS WITH c AS MATERIALIZED (SELECT set_config('app.t', $1, true) AS t)
+UPDATE docs SET id = id FROM c WHERE id <> $2 RETURNING id, t;
+EXECUTE touch('2', 2);
+EXECUTE touch('1', 2);
+EXECUTE touch('2', 3);
+EXECUTE touch('3', 3);
+EXECUTE touch('1', 3);
+EXECUTE touch('2', 2);
+EXECUTE touch('1', 2);
+-- A change of the role does not lift the policies of its own statement.
+SELECT count(*) FROM set_config('role', 'none', true), docs;
 RESET ROLE;
 DROP OWNED BY switching_reader;
 DROP ROLE switching_reader;

@@ -50,6 +50,7 @@ pub use clause::Clause;
 pub use context::INTERMEDIATE_SCHEMA;
 pub use context::{Binder, cast_style, catalog_context};
 pub use definitions::{Resolved, resolver};
+pub use expressions::literals::COMPUTED_PARAMETER;
 pub use expressions::rows::row_values;
 pub use late::LateBinder;
 pub use names::relations::{RelationName, find_composite, find_table, find_view, relation_name};

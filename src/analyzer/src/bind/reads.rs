@@ -27,6 +27,8 @@ pub struct Reads {
     moves_sequence: AtomicBool,
     /// A call of a built-in function with an effect has been analysed.
     has_effects: AtomicBool,
+    /// A call of `set_config`, or of a routine that changes a setting, has been analysed.
+    changes_setting: AtomicBool,
     /// A call of a built-in function that reads the running clock has been analysed.
     reads_clock: AtomicBool,
     /// The user-defined functions that the plan calls, without those that were inlined.
@@ -122,6 +124,15 @@ impl Reads {
         self.has_effects.load(Ordering::Relaxed)
     }
 
+    /// Whether the statement calls a function that changes a setting.
+    pub fn changes_setting(&self) -> bool {
+        self.changes_setting.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_changed_setting(&self) {
+        self.changes_setting.store(true, Ordering::Relaxed);
+    }
+
     /// Whether the statement calls a function for which it may matter whether the call comes before or after another statement.
     pub fn has_ordered_calls(&self) -> bool {
         self.has_effects()
@@ -139,6 +150,7 @@ impl Reads {
             }
             "clock_timestamp" | "timeofday" => self.reads_clock.store(true, Ordering::Relaxed),
             "nextval" | "setval" => self.moves_sequence.store(true, Ordering::Relaxed),
+            "set_config" => self.note_changed_setting(),
             _ => {}
         }
     }

@@ -195,7 +195,7 @@ impl Expression {
 }
 
 /// Whether any part of an expression, including its subqueries, passes a test.
-fn has_part(tree: &impl ast::Visit, test: impl Fn(&ast::Expr) -> bool) -> bool {
+pub(super) fn has_part(tree: &impl ast::Visit, test: impl Fn(&ast::Expr) -> bool) -> bool {
     ast::visit_expressions(
         tree,
         |it| if test(it) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) },

@@ -12,6 +12,9 @@ use quiver_base::{Error, Result, SqlState, SqlType, Subject};
 use quiver_parser::at_span;
 use std::ops::ControlFlow;
 
+/// Precedes the `$n` of a parameter that the server has added to a statement. Unlike a written one, it never means a variable of a routine.
+pub const COMPUTED_PARAMETER: &str = "computed ";
+
 impl Analyzer<'_> {
     pub(super) fn literal(&self, value: &Value) -> Result<Expr> {
         let bits =
@@ -31,14 +34,16 @@ impl Analyzer<'_> {
         }
     }
 
-    fn parameter(&self, id: &str) -> Result<Expr> {
+    fn parameter(&self, written: &str) -> Result<Expr> {
+        let computed = written.strip_prefix(COMPUTED_PARAMETER);
+        let id = computed.unwrap_or(written);
         if crate::bind::types::params::index(id).is_none() {
             return Err(match id {
                 "$0" => Error::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $0"),
                 _ => Error::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{id}\"")),
             });
         }
-        if self.variables().is_some_and(|it| !it.is_dynamic) {
+        if computed.is_none() && self.variables().is_some_and(|it| !it.is_dynamic) {
             let missing = || Error::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {id}"));
             return self.variable(&[id.to_owned()])?.ok_or_else(missing);
         }

@@ -58,6 +58,7 @@ impl Binder {
         let changes_setting = crate::routine_words::changes_setting(&self.database, routine);
         if changes_setting {
             self.functions.note_changed_setting();
+            self.reads.note_changed_setting();
         }
         let is_for_each_row = is_for_each_row || self.must_see_new_setting(routine);
         // A stable call with constant arguments is evaluated during planning, so that an index can use its value. Every other
