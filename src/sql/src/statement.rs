@@ -12,6 +12,7 @@ mod historical;
 mod long_lists;
 mod modifying_cte;
 mod plan_line;
+mod settings_first;
 mod shared_constants;
 mod table_parameters;
 mod validity;
@@ -158,11 +159,10 @@ impl Analyzed {
 
     /// How often a query, or the one that finds the rows of a write, ran with which kind of plan.
     pub(crate) fn plans(&self) -> PlanCounts {
-        self.plan
-            .lock()
-            .as_ref()
-            .and_then(|plan| Some(plan.bound.cached_plan()?.counts()))
-            .unwrap_or_default()
+        let Some(whole) = self.plan.lock().clone() else { return PlanCounts::default() };
+        let steps = whole.settings_first.found();
+        let plan = steps.as_ref().map_or(&*whole, |steps| &steps.rest);
+        plan.bound.cached_plan().map(|it| it.counts()).unwrap_or_default()
     }
 
     /// Returns a plan for the current catalog and settings. Fails with 0A000 if its columns differ from those described to the
@@ -216,6 +216,8 @@ struct Plan {
     expression: OnceLock<Option<calls::Expression>>,
     /// The statement as one call and a query over its result, once it has run.
     leading_call: OnceLock<Option<calls::LeadingCall>>,
+    /// The statement as its changes of settings and the rest, once it has run.
+    settings_first: settings_first::Sought,
 }
 
 impl Plan {
@@ -234,6 +236,7 @@ impl Plan {
             bound,
             expression: OnceLock::new(),
             leading_call: OnceLock::new(),
+            settings_first: settings_first::Sought::default(),
         }
     }
 }
@@ -383,6 +386,11 @@ pub(crate) async fn execute(
             let mut plan = analyzed.current_plan(ctx, statement)?;
             while lock_targets(ctx, &plan).await? {
                 plan = analyzed.current_plan(ctx, statement)?;
+            }
+            if let Some(params) = params.get(..types.len())
+                && let Some(steps) = plan.settings_first(ctx, statement, types)?
+            {
+                return Box::pin(steps.run(ctx, statement, params)).await;
             }
             let calls = ctx.open_any_calls(plan.may_call());
             let outcome = run_plan(ctx, statement, &plan, params, types).await;
