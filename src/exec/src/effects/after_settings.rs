@@ -5,7 +5,7 @@
 //! would read the rows of the previous tenant. Such a subquery becomes a shared query below a [`LateralApply`] instead. The first row that
 //! reaches that node runs the query, and all later rows get the same value.
 //!
-//! A change in a one-row relation does not come here, because `sql/statement/settings_first.rs` runs it before the plan.
+//! Most changes in a one-row relation do not come here, because `sql/statement/settings_first.rs` runs them before the plan.
 
 use super::shared_query::{shared_in_one_plan, shared_input};
 use crate::correlated::{
@@ -17,7 +17,7 @@ use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, Projection};
+use datafusion::logical_expr::{Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Projection};
 use datafusion::optimizer::AnalyzerRule;
 use quiver_functions::Properties;
 use std::sync::Arc;
@@ -89,6 +89,8 @@ fn in_filter(filter: &Filter) -> Result<LogicalPlan> {
         let is_tested_first = is_changed_below && !condition.any_column_refs();
         if is_tested_first || !has_waiting(&condition) {
             plain.push(condition);
+        } else if may_be_join_key(&condition) && changing_side(&row.plan).is_some() {
+            plain.push(row.with_values_below_joins(condition)?);
         } else {
             waiting.push(condition);
         }
@@ -102,6 +104,19 @@ fn in_filter(filter: &Filter) -> Result<LogicalPlan> {
         None => row.plan,
     };
     columns_of(filter.input.schema(), plan)
+}
+
+fn may_be_join_key(condition: &Expr) -> bool {
+    let Expr::BinaryExpr(both) = condition else { return false };
+    both.op == Operator::Eq && both.left.any_column_refs() && both.right.any_column_refs()
+}
+
+/// An inner join of which only one side changes a setting, and whether that side is the left one.
+fn changing_side(plan: &LogicalPlan) -> Option<(Join, bool)> {
+    let LogicalPlan::Join(join) = plan else { return None };
+    let (in_left, in_right) = (has_part(&join.left, changes_setting), has_part(&join.right, changes_setting));
+    let is_lateral = in_right && is_correlated(&join.right);
+    (join.join_type == JoinType::Inner && in_left != in_right && !is_lateral).then(|| (join.clone(), in_left))
 }
 
 fn in_aggregate(groups: &Aggregate) -> Result<LogicalPlan> {
@@ -129,6 +144,20 @@ struct Row {
 impl Row {
     fn over(input: &LogicalPlan) -> Row {
         Row { plan: input.clone(), shared: Vec::new() }
+    }
+
+    /// Adds the columns for a condition to the side of the joins that changes the setting. Above the joins, the condition could not be
+    /// their key, and would have to test every pair of rows.
+    fn with_values_below_joins(&mut self, condition: Expr) -> Result<Expr> {
+        let Some((mut join, is_left)) = changing_side(&self.plan) else {
+            return self.with_values(condition, &Reach::ALL_ROWS);
+        };
+        let side = if is_left { &mut join.left } else { &mut join.right };
+        self.plan = Arc::unwrap_or_clone(std::mem::take(side));
+        let condition = self.with_values_below_joins(condition)?;
+        *side = Arc::new(std::mem::take(&mut self.plan));
+        self.plan = with_own_schema(LogicalPlan::Join(join))?;
+        Ok(condition)
     }
 
     /// Computes the volatile ones of some outputs before the next subquery, and replaces them with columns.
@@ -178,7 +207,16 @@ fn has_waiting(expr: &Expr) -> bool {
 }
 
 fn changes_setting(part: &Expr) -> bool {
-    is_call(part, "set_config", Properties::CHANGES_SETTING)
+    is_call(part, "set_config", Properties::CHANGES_SETTING) && !tunes_search(part)
+}
+
+/// Whether a call sets a parameter of vector searches. No policy reads these, and one that waited would cost the search its indexes.
+fn tunes_search(part: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = part else { return false };
+    let Some(Expr::Literal(name, _)) = call.args.first().filter(|_| call.name() == "set_config") else {
+        return false;
+    };
+    name.try_as_str().flatten().is_some_and(|name| name.starts_with("hnsw.") || name.starts_with("ivfflat."))
 }
 
 fn reads_setting(part: &Expr) -> bool {
