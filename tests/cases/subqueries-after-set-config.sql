@@ -41,6 +41,11 @@ SELECT (SELECT tenant()), n FROM (SELECT set_config('app.t', (SELECT max(id)::te
 WITH c AS (SELECT set_config('app.t', tenant::text, true) FROM docs WHERE id = 3)
 SELECT id FROM c, docs WHERE tenant = (SELECT tenant()) ORDER BY id;
 SELECT s, tenant FROM docs, set_config('app.t', tenant::text, true) s ORDER BY id;
+WITH c AS (SELECT set_config('app.t', tenant::text, true) FROM docs WHERE id = 3)
+SELECT count(*), min(a) FROM c, generate_series(1, 50000) a, generate_series(1, 50000) b WHERE b = a + (SELECT tenant());
+-- An earlier relation can save the old value.
+WITH old AS MATERIALIZED (SELECT current_setting('app.t')), c AS (SELECT set_config('app.t', '2', true)) SELECT * FROM old, c;
+SELECT * FROM current_setting('app.t') old, set_config('app.t', '2', true);
 -- A relation that is not read changes nothing.
 BEGIN;
 WITH c AS (SELECT set_config('app.t', '2', true)) SELECT tenant();
@@ -79,6 +84,12 @@ EXECUTE visible('2');
 EXECUTE visible('1');
 EXECUTE visible('3');
 EXECUTE visible('2');
+RESET ROLE;
+-- Each of two queries reads its own tenant.
+SET ROLE switching_reader;
+WITH one AS (SELECT set_config('app.t', '3', true)), a AS (SELECT count(*) FROM one, docs),
+    two AS (SELECT set_config('app.t', '2', true)), b AS (SELECT count(*) FROM two, docs)
+SELECT * FROM a, b;
 RESET ROLE;
 -- The policies of a statement's target see the new tenant too.
 GRANT ALL ON docs TO switching_reader;

@@ -12,8 +12,8 @@ use crate::plan_cache::CachedQuery;
 use arrow::datatypes::{Field, Schema};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Cte, Expr, Ident, Insert, LimitClause, ObjectName, Query, Select, SelectItem, SetExpr,
-    Statement, TableAlias, TableFactor, TableWithJoins, UpdateTableFromKind, Value,
+    BinaryOperator, Cte, CteAsMaterialized, Expr, Ident, Insert, LimitClause, ObjectName, Query, Select,
+    SelectItem, SetExpr, Statement, TableAlias, TableFactor, TableWithJoins, UpdateTableFromKind, Value,
 };
 use parking_lot::Mutex;
 use quiver_analyzer::bind::{Binder, BoundQuery, COMPUTED_PARAMETER};
@@ -106,7 +106,7 @@ impl SettingsFirst {
         };
         let mut rest = statement.clone();
         finder.statement(&mut rest, true);
-        if finder.steps.iter().all(|step| step.is_condition) {
+        if !finder.has_change() {
             return None;
         }
         let (bound, _, reads) = bind_reading(ctx, &rest, &finder.declared(), Some(whole.literals)).ok()?;
@@ -181,11 +181,11 @@ struct Finder<'a, 'c> {
     literals: InputStyle,
     types: Vec<SqlType>,
     steps: Vec<Step>,
-    /// The WITH queries that can be read here, the latest last.
-    ctes: Vec<Cte>,
+    /// The WITH queries that can be read here, the latest last, each with whether it has been walked.
+    ctes: Vec<(Cte, bool)>,
     /// The names of all WITH queries so far. A step is analysed on its own, and would take such a name for that of a table.
     cte_names: Vec<String>,
-    /// Whether a `set_config` has had to stay in the statement. Later ones must not overtake it.
+    /// Whether a `set_config`, or a query that reads the settings of earlier steps, stays in the statement. Later changes must not overtake it.
     is_blocked: bool,
 }
 
@@ -218,11 +218,11 @@ impl Finder<'_, '_> {
         let known = self.ctes.len();
         if let Some(with) = &mut query.with {
             self.cte_names.extend(with.cte_tables.iter().map(|cte| folded(&cte.alias.name)));
-            self.ctes.append(&mut with.cte_tables);
+            self.ctes.extend(with.cte_tables.drain(..).map(|cte| (cte, false)));
         }
         // A WITH query that writes runs even if nothing reads it.
         for at in known..self.ctes.len() {
-            if is_write(&self.ctes[at].query) {
+            if is_write(&self.ctes[at].0.query) {
                 self.with_query(at);
             }
         }
@@ -234,7 +234,7 @@ impl Finder<'_, '_> {
             self.body(&mut query.body, is_main);
         }
         if let Some(with) = &mut query.with {
-            with.cte_tables = self.ctes.split_off(known);
+            with.cte_tables = self.ctes.drain(known..).map(|(cte, _)| cte).collect();
         }
     }
 
@@ -310,7 +310,7 @@ impl Finder<'_, '_> {
                 return;
             }
             TableFactor::Derived { lateral: false, subquery, .. } => {
-                self.relation(subquery);
+                self.relation(subquery, false);
                 return;
             }
             TableFactor::Table { name, alias, .. } | TableFactor::Function { name, alias, .. } => {
@@ -320,12 +320,14 @@ impl Finder<'_, '_> {
         };
         let database = self.ctx.txn.database();
         let is_set_config = function == "set_config";
-        let is_known = is_set_config || database.routines.named(&function).next().is_some();
+        let is_known = is_set_config
+            || function == "current_setting"
+            || database.routines.named(&function).next().is_some();
         let has_one_row = is_known && !database.routines.named(&function).any(|it| it.returns_set);
         let query =
             query_of(select_all(vec![TableWithJoins { relation: factor.clone(), joins: Vec::new() }]));
         let is_step = has_one_row && (is_first || !self.may_name_column(&query));
-        let row = if is_step { self.change(&query, |_| true) } else { None };
+        let row = if is_step { self.change(&query, function == "current_setting", |_| true) } else { None };
         let Some(row) = row else {
             self.is_blocked |= is_set_config;
             return;
@@ -336,48 +338,56 @@ impl Finder<'_, '_> {
     }
 
     fn named(&mut self, name: &str) {
-        if let Some(at) = self.ctes.iter().rposition(|cte| folded(&cte.alias.name) == name) {
+        if let Some(at) = self.ctes.iter().rposition(|(cte, _)| folded(&cte.alias.name) == name) {
             self.with_query(at);
         }
     }
 
     fn with_query(&mut self, at: usize) {
+        if std::mem::replace(&mut self.ctes[at].1, true) {
+            return;
+        }
         let mut hidden = self.ctes.split_off(at);
-        if self.relation(&mut hidden[0].query) {
+        let cte = &mut hidden[0].0;
+        let saves_setting = cte.materialized == Some(CteAsMaterialized::Materialized)
+            && has_call(&cte.query, "current_setting");
+        if self.relation(&mut cte.query, saves_setting) {
             // MATERIALIZED would now only keep the planner from using the values.
-            hidden[0].materialized = None;
+            cte.materialized = None;
         }
         self.ctes.append(&mut hidden);
     }
 
     /// Returns whether the whole query has become a step.
-    fn relation(&mut self, query: &mut Query) -> bool {
+    fn relation(&mut self, query: &mut Query, saves_setting: bool) -> bool {
         let has_no_from = query.body.as_select().is_some_and(|it| it.from.is_empty());
-        let row = if has_no_from { self.change(query, is_one_row) } else { None };
+        let row = if has_no_from { self.change(query, saves_setting, is_one_row) } else { None };
         if let Some(row) = row {
             *query = row;
             return true;
         }
         self.query(query, false);
-        self.is_blocked |= has_part(
-            &*query,
-            |it| matches!(it, Expr::Function(call) if last_name(&call.name) == "set_config"),
-        );
+        let reads_change = self.has_change() && !relations_read(&*query).is_empty();
+        self.is_blocked |= reads_change || has_call(query, "set_config");
         false
     }
 
-    /// Makes a step of a query that changes a setting, and returns the query that stands for its row.
-    fn change(&mut self, query: &Query, has_one_row: fn(&LogicalPlan) -> bool) -> Option<Query> {
+    /// Makes a step of a query that changes a setting, and returns the query that stands for its row. A query that `saves_setting`
+    /// before the first change is a step too, because it has to return the old value.
+    fn change(
+        &mut self,
+        query: &Query,
+        saves_setting: bool,
+        has_one_row: fn(&LogicalPlan) -> bool,
+    ) -> Option<Query> {
         let step = self.analyzed(query, false)?;
         let database = self.ctx.txn.database();
         // The rest of the statement must not see the rows that a function writes.
         let writes = |it: &Routine| {
             it.is_volatile() && reached_words(&database, it).is_none_or(|words| may_write(&words))
         };
-        if !step.plan.reads.changes_setting()
-            || step.plan.reads.calls(writes)
-            || !has_one_row(&step.query.plan)
-        {
+        let comes_first = step.plan.reads.changes_setting() || saves_setting && !self.has_change();
+        if !comes_first || step.plan.reads.calls(writes) || !has_one_row(&step.query.plan) {
             return None;
         }
         let outputs = self
@@ -433,6 +443,10 @@ impl Finder<'_, '_> {
         outputs
     }
 
+    fn has_change(&self) -> bool {
+        self.steps.iter().any(|step| step.plan.reads.changes_setting())
+    }
+
     fn declared(&self) -> Vec<Option<SqlType>> {
         self.types.iter().cloned().map(Some).collect()
     }
@@ -460,6 +474,10 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
         LogicalPlan::EmptyRelation(input) => input.produce_one_row,
         _ => false,
     }
+}
+
+fn has_call(query: &Query, function: &str) -> bool {
+    has_part(query, |it| matches!(it, Expr::Function(call) if last_name(&call.name) == function))
 }
 
 fn last_name(name: &ObjectName) -> String {
