@@ -252,6 +252,15 @@ impl VectorColumn {
         self.bytes.get(start..start + self.layout.row_bytes).unwrap_or_default()
     }
 
+    /// The bytes of the vectors that follow each other in a file of another format, from that of a row up to the next NULL or the
+    /// end of a page. They are empty if the row is NULL, or if the column has a file of its own.
+    pub fn adjacent_from(&self, row: u32) -> &[u8] {
+        let Some((places, first)) = self.places.as_ref().filter(|_| row < self.rows()) else { return &[] };
+        let rows = places.adjacent_rows(first + row).min(self.rows() - row) as usize;
+        let start = places.offset(first + row).unwrap_or_default() as usize;
+        self.bytes.get(start..start + rows * self.layout.row_bytes).unwrap_or_default()
+    }
+
     /// The file that holds the vectors.
     pub(crate) fn mapped(&self) -> &Mapped {
         &self.bytes

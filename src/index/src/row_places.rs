@@ -83,6 +83,12 @@ impl RowPlaces {
         Some(run.offset + u64::from(row.checked_sub(run.first)?) * u64::from(self.dim) * 4)
     }
 
+    /// The number of vectors that follow each other in the file from that of a row on.
+    pub(crate) fn adjacent_rows(&self, row: u32) -> u32 {
+        let run = self.runs.get(self.runs.partition_point(|run| run.end <= row));
+        run.filter(|run| run.first <= row).map_or(0, |run| run.end - row)
+    }
+
     /// The rows that are not NULL.
     pub(crate) fn present(&self) -> RowSet {
         RowSet::from_fn(self.rows, |row| self.offset(row).is_some())

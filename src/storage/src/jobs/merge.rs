@@ -5,6 +5,7 @@ mod grouping;
 
 use super::run::Run;
 use super::segment_size::read_rows_max;
+use crate::segment::Loans;
 use crate::snapshot::interleave_batches;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
@@ -48,15 +49,24 @@ pub(crate) fn write_rows(run: &Run<'_>, parts: &[Part], is_sized: bool) -> Resul
     let write = |order: &[Source]| {
         let ids = order.iter().map(|(id, ..)| *id);
         let mut writer = SegmentWriter::in_order(env, &memory, shard, new_segment_id(), &layout, ids)?;
-        for rows in order.chunks(read_rows_max).flat_map(long_runs) {
-            let batch = read_rows(&layout, &columns, parts, rows)?;
-            let ids: Vec<RowId> = rows.iter().map(|(id, ..)| *id).collect();
-            let ts: Vec<Timestamp> =
-                rows.iter().map(|(_, part, row)| born[*part as usize][*row as usize]).collect();
-            writer.append(&batch, &ids, &ts)?;
-            control.advance(rows.len())?;
+        let loans = Loans::default();
+        for mut rest in order.chunks(read_rows_max).flat_map(long_runs) {
+            while !rest.is_empty() {
+                let batch = match borrow_prefix(&loans, &layout, &columns, parts, rest)? {
+                    Some(batch) => batch,
+                    None => read_rows(&layout, &columns, parts, rest)?,
+                };
+                let rows;
+                (rows, rest) = rest.split_at(batch.num_rows());
+                let ids: Vec<RowId> = rows.iter().map(|(id, ..)| *id).collect();
+                let ts: Vec<Timestamp> =
+                    rows.iter().map(|(_, part, row)| born[*part as usize][*row as usize]).collect();
+                writer.append(&batch, &ids, &ts)?;
+                control.advance(rows.len())?;
+            }
         }
-        writer.finish()
+        let meta = writer.finish()?;
+        loans.finish().map(|()| meta)
     };
     let mut rest = order.as_slice();
     let families = families.into_iter().filter_map(|rows| rest.split_off(..rows));
@@ -98,6 +108,20 @@ fn surviving_rows(parts: &[Part], as_of: Timestamp) -> Result<Vec<Source>> {
     }
     order.sort_unstable();
     Ok(order)
+}
+
+/// Reads the first rows without copying their vectors, if enough of them are consecutive in one segment.
+fn borrow_prefix(
+    loans: &Loans,
+    layout: &TableLayout,
+    columns: &[ColumnId],
+    parts: &[Part],
+    rows: &[Source],
+) -> Result<Option<RecordBatch>> {
+    let Some(&(_, part, first)) = rows.first() else { return Ok(None) };
+    let Part::Segment(sealed) = &parts[part as usize] else { return Ok(None) };
+    let count = rows.iter().zip(first..).take_while(|(row, next)| (row.1, row.2) == (part, *next)).count();
+    loans.read_prefix(&sealed.segment, layout, columns, first..first + count as u32, RUN_ROWS_MIN)
 }
 
 fn read_rows(

@@ -317,9 +317,7 @@ impl Segment {
     }
 
     fn read_vectors(&self, id: ColumnId, item: &FieldRef, width: i32, rows: &Rows<'_>) -> Result<ArrayRef> {
-        let is_cold =
-            |file: &&ObjectRef| self.is_ranged(file) && !self.parts.env.objects.is_at_hand(&file.path);
-        let (values, nulls) = match self.meta.vector_file(id).filter(is_cold) {
+        let (values, nulls) = match self.cold_vector_file(id) {
             Some(file) => {
                 self.cold_vectors(file, Some(id), width as u16)?.values(&rows.iter().collect::<Vec<_>>())?
             }
@@ -328,6 +326,12 @@ impl Segment {
         let nulls = (nulls.null_count() > 0).then_some(nulls);
         let values = Arc::new(Float32Array::from(values));
         Ok(Arc::new(FixedSizeListArray::try_new(item.clone(), width, values, nulls)?))
+    }
+
+    /// The object with a column's vectors, if it has to be read from a remote store by range.
+    pub(super) fn cold_vector_file(&self, id: ColumnId) -> Option<&ObjectRef> {
+        let file = self.meta.vector_file(id)?;
+        (self.is_ranged(file) && !self.parts.env.objects.is_at_hand(&file.path)).then_some(file)
     }
 
     fn mapped_vectors(&self, id: ColumnId, width: i32, rows: &Rows<'_>) -> Result<(Vec<f32>, NullBuffer)> {

@@ -4,6 +4,7 @@
 
 mod corruption;
 mod keys;
+mod loans;
 mod lookups;
 mod memory;
 mod remote;
