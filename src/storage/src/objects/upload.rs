@@ -11,10 +11,10 @@ use object_store::multipart::PartId;
 use object_store::{ObjectStoreExt, PutMode, PutPayload};
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState};
+use quiver_index::Mapped;
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -155,21 +155,26 @@ impl RemoteStore {
     /// Uploads the content of a file as an object.
     pub(super) fn upload(&self, object: &ObjectRef, file: &File) -> Result<()> {
         let (path, bytes, mut crc) = (object.path.as_str(), object.bytes, 0);
+        // Sending from a mapping saves a copy, and the memory of the parts that are in flight.
+        let mapped =
+            Mapped::from_open_file(file).map_err(|e| Error::io(format!("writing object \"{path}\""), e))?;
+        let content = Bytes::from_owner(mapped.clone());
+        let check = |is_intact: bool| match is_intact {
+            true => Ok(()),
+            false => Err(damaged(object, "its temporary file was damaged before the upload")),
+        };
+        check(content.len() as u64 == bytes)?;
         // The parts are read in order, and the last one is sent only if the checksum of the whole file is right.
         let mut read = |part: &Range<u64>| -> Result<Bytes> {
-            let mut buffer = vec![0; (part.end - part.start) as usize];
-            file.read_exact_at(&mut buffer, part.start)
-                .map_err(|e| Error::io(format!("writing object \"{path}\""), e))?;
-            crc = crc32c::crc32c_append(crc, &buffer);
-            if part.end == bytes && crc != object.crc32c {
-                return Err(damaged(object, "its temporary file was damaged before the upload"));
-            }
-            Ok(Bytes::from(buffer))
+            let piece = content.slice(part.start as usize..part.end as usize);
+            crc = crc32c::crc32c_append(crc, &piece);
+            check(part.end < bytes || crc == object.crc32c).map(|()| piece)
         };
         let part_bytes = bytes.div_ceil(PARTS_MAX).max(self.part_bytes());
         let parts = in_steps(0..bytes, part_bytes);
         if parts.len() <= 1 {
-            return self.put_among(path, read(&(0..bytes))?, bytes);
+            self.put_among(path, read(&(0..bytes))?, bytes)?;
+            return check(mapped.is_whole());
         }
         let upload = self.begin_multipart(path)?;
         let mut sent = Vec::with_capacity(parts.len());
@@ -184,6 +189,8 @@ impl RemoteStore {
             }
             sent.extend(self.requests.wait(try_join_all(requests))?);
         }
+        // The kernel may have dropped a page after its check, and failed to read it again.
+        check(mapped.is_whole())?;
         upload.complete(sent, bytes)
     }
 
