@@ -5,6 +5,7 @@ mod document;
 mod evaluator;
 mod item;
 mod methods;
+pub(crate) mod one_key;
 mod predicates;
 pub(crate) mod template;
 

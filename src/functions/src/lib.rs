@@ -65,6 +65,7 @@ pub use extensions::trigram::unaccent_by_dictionary;
 pub use footprint::Footprint;
 pub use json::record::populate;
 pub use json::{json_member_text, json_operator};
+pub use jsonpath::one_key::{ONLY_MEMBER, only_key_of_path, only_member};
 pub use math::{date_math, int_math};
 pub use nullif::nullif_by;
 pub use numeric::{

@@ -2,9 +2,11 @@
 //! storage turn the filter into a bitmap of the whole table first. Testing is chosen while it costs less than the bitmap would.
 
 use super::shards::{Nearest, TableView};
+use crate::expressions::resolve::with_values;
 use crate::operators::rounds::{candidates_for, next_round};
 use crate::scan::filter::Predicate;
 use crate::scan::filter::fields::document_of;
+use crate::scan::filter::path_keys::with_reduced_documents;
 use crate::short_circuit::all_inlined;
 use arrow::array::Array;
 use arrow::datatypes::Schema;
@@ -26,6 +28,8 @@ const DICTIONARY_ROW_NANOS: u64 = 3;
 const CALL_NANOS: u64 = 15;
 /// The same for a call on a text, an array or a JSON document.
 const LONG_CALL_NANOS: u64 = 100;
+/// The same for a call that evaluates a JSON path.
+const PATH_CALL_NANOS: u64 = 600;
 /// The time that each byte of a row's texts and documents adds, if a call reads one of them.
 const TEXT_BYTE_NANOS: u64 = 2;
 /// The time to find one more candidate in an index and to read its columns.
@@ -167,7 +171,9 @@ impl FilteredSearch<'_> {
         // A repeated search must decide as it did before the fields were cached.
         let share =
             snapshots().next().filter(|_| !is_repeated).map_or(1.0, |it| it.tested_share(layout, filter));
-        let predicate = all_inlined(self.predicate.0.expr().clone()).ok()?;
+        // A path may be a parameter, and its value decides whether it reads a field or whole documents.
+        let predicate = all_inlined(self.predicate.0.expr().clone()).and_then(with_values).ok()?;
+        let predicate = with_reduced_documents(predicate).ok()?;
         let nanos_with = |text_bytes| row_nanos(&predicate, self.predicate.1, share, text_bytes);
         let least_nanos = nanos_with(0);
         let pays = |rows: &u64| rows * least_nanos > ROUND_NANOS;
@@ -231,12 +237,17 @@ fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema, share: f64, text
             return Ok(TreeNodeRecursion::Jump);
         }
         if expr.is::<ScalarFunctionExpr>() || expr.is::<LikeExpr>() || expr.is::<InListExpr>() {
-            nanos += scaled(expr, collect_columns(expr).iter().map(call_nanos).max().unwrap_or(0));
+            let usual = collect_columns(expr).iter().map(call_nanos).max().unwrap_or(0);
+            nanos += scaled(expr, if usual > 0 && evaluates_path(expr) { PATH_CALL_NANOS } else { usual });
             reads_whole_text |= expr.children().into_iter().any(|it| it.downcast_ref().is_some_and(is_text));
         }
         Ok(TreeNodeRecursion::Continue)
     });
     nanos + if reads_whole_text { text_bytes * TEXT_BYTE_NANOS } else { 0 }
+}
+
+fn evaluates_path(expr: &Arc<dyn PhysicalExpr>) -> bool {
+    expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| call.name().starts_with("jsonb_path_"))
 }
 
 fn reads_only_fields(expr: &Arc<dyn PhysicalExpr>) -> bool {

@@ -1,6 +1,7 @@
 //! Rewrites a filter so that it reads fields of JSON documents, such as `meta->>'source'`, as columns that storage can cache.
 
 use super::over_dictionary::OverDictionary;
+use super::path_keys::with_reduced_documents;
 use super::{ExprFilter, Narrow, cache_key, renumber};
 use crate::expressions::columns::same;
 use crate::plan_nodes::Expression;
@@ -12,12 +13,13 @@ use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
+use quiver_functions::ONLY_MEMBER;
 use quiver_storage::{DocumentField, FieldFilter, batch_of};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// The functions behind `->`, `->>`, `#>` and `#>>`.
-const EXTRACTIONS: [&str; 4] = ["json_get", "json_get_text", "json_path", "json_path_text"];
+/// The functions behind `->`, `->>`, `#>` and `#>>`, and the one that reduces a document for a JSON path.
+const EXTRACTIONS: [&str; 5] = ["json_get", "json_get_text", "json_path", "json_path_text", ONLY_MEMBER];
 
 /// The column from which an expression extracts a field by constant keys, if it does nothing else.
 pub(crate) fn document_of(expr: &Arc<dyn PhysicalExpr>) -> Option<&Column> {
@@ -79,7 +81,7 @@ impl ExprFilter {
             let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new("field", columns.len() + at));
             Ok(Transformed::new(column, true, TreeNodeRecursion::Jump))
         };
-        let predicate = all_inlined(predicate.clone()).ok()?;
+        let predicate = all_inlined(predicate.clone()).and_then(with_reduced_documents).ok()?;
         let predicate = predicate.transform_down(replace).ok().filter(|it| it.transformed)?.data;
         let mut all = schema.fields().to_vec();
         for expr in &found {

@@ -7,6 +7,7 @@ mod gin;
 pub(crate) mod indexed_values;
 mod over_dictionary;
 mod partitions;
+pub(crate) mod path_keys;
 mod scores;
 
 use crate::context::Statement;
