@@ -56,7 +56,7 @@ pub use late::LateBinder;
 pub use names::relations::{RelationName, find_composite, find_table, find_view, relation_name};
 pub use names::scope::XMAX_COLUMN;
 pub use names::types::{TypeNames, find_domain, find_type};
-pub use operators::quantified::{equals_one_of, list_of_keys};
+pub use operators::quantified::{equals_one_of, is_one_of, list_of_keys};
 pub use reads::Reads;
 pub use routines::{BoundCall, callee_of, declared_callee, has_call, result_columns};
 pub use statement::BoundQuery;

@@ -1,5 +1,5 @@
 //! The plan cache. A session caches its analysed statements by text (`statements`). Texts that differ only in constants share one
-//! parameterized statement (`constants`). An analysed query caches a generic physical plan, with slots for the parameter values
+//! parameterized statement (`constants`). An analysed query caches generic physical plans, with slots for the parameter values
 //! (`cached_plan`).
 
 mod cacheable;
@@ -8,6 +8,7 @@ mod cached_query;
 mod caller;
 mod constants;
 mod page;
+mod param_lists;
 mod statements;
 
 pub(crate) use cacheable::Reuse;

@@ -3,6 +3,7 @@
 
 use super::batched_rows::{Order, of_ended, resumed, streamed};
 use super::inner_rows::{Found, Known, PIECE_SHARE, in_pieces, joined};
+use super::recent_plans::RecentPlans;
 use super::repeated_values::Repeats;
 use super::slots::{expression_with_values, with_values};
 use super::{ReusablePlan, Reuse, can_run_again};
@@ -30,7 +31,6 @@ use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quiver_base::{Error, SqlState, batch_bytes, check_interrupts};
 use quiver_types::{from_datafusion, only_value, to_datafusion};
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -78,8 +78,7 @@ pub(crate) struct Template {
     ends_at_first_row: bool,
     /// The expressions of LIMIT and OFFSET that depend on the outer row. There are none if one of them is volatile.
     counts: Vec<Expr>,
-    /// For the values of those counts, the plans that no run has at the moment; `None` if each run needs its own.
-    plans: Mutex<HashMap<Vec<Expr>, Option<Vec<RowPlan>>>>,
+    plans: Mutex<RecentPlans<PlansForCounts, COUNTS_KEPT_MAX>>,
     /// The idle batched plans, each with the source from which it reads the outer rows.
     plans_at_once: Mutex<Vec<PlanAtOnce>>,
 }
@@ -208,6 +207,14 @@ struct RowPlan {
     index_loop: Option<IndexLoop>,
     /// The values of the counts for which it was made.
     counts: Vec<Expr>,
+}
+
+/// The plans for the outer rows that give the counts the same values.
+#[derive(Debug)]
+struct PlansForCounts {
+    counts: Vec<Expr>,
+    /// The plans that no run has at the moment; `None` if each run needs its own.
+    idle: Option<Vec<RowPlan>>,
 }
 
 type PlanAtOnce = (ReusablePlan, Arc<OuterRows>);
@@ -342,8 +349,10 @@ impl Runs {
 
     fn give_back(&self, plan: RowPlan) {
         plan.reusable.forget_values();
-        if let Some(Some(plans)) = self.template.plans.lock().get_mut(&plan.counts) {
-            plans.push(plan);
+        let mut plans = self.template.plans.lock();
+        let own = plans.all_mut().iter_mut().find(|it| it.counts == plan.counts);
+        if let Some(idle) = own.and_then(|it| it.idle.as_mut()) {
+            idle.push(plan);
         }
     }
 
@@ -473,18 +482,16 @@ impl Runs {
 
     /// A plan that runs again, if there can be one for these values of the counts.
     async fn plan(&self, counts: &[Expr]) -> Result<Option<RowPlan>> {
-        match self.template.plans.lock().get_mut(counts) {
+        let is_own = |it: &PlansForCounts| it.counts.as_slice() == counts;
+        match self.template.plans.lock().find(is_own).map(|it| &mut it.idle) {
             Some(Some(plans)) if !plans.is_empty() => return Ok(plans.pop()),
             Some(None) => return Ok(None),
             _ => {}
         }
         let plan = self.template.plan(&self.state(), counts).await?;
         let mut plans = self.template.plans.lock();
-        if !plans.contains_key(counts) {
-            if plans.len() >= COUNTS_KEPT_MAX {
-                plans.extract_if(|counts, _| !counts.is_empty()).next();
-            }
-            plans.insert(counts.to_vec(), plan.as_ref().map(|_| Vec::new()));
+        if !plans.all().iter().any(is_own) {
+            plans.add(PlansForCounts { counts: counts.to_vec(), idle: plan.as_ref().map(|_| Vec::new()) });
         }
         Ok(plan)
     }

@@ -9,6 +9,7 @@ mod inner_rows;
 pub(crate) mod late_plans;
 mod missed_searches;
 pub(crate) mod pages;
+pub(crate) mod recent_plans;
 mod repeated_values;
 mod reusable;
 pub(crate) mod shared;

@@ -2,7 +2,7 @@
 //! or formats change, so a cached plan may depend on these. A call such as `now()`, `current_user` or `current_setting('app.tenant')` is
 //! replaced with a parameter, whose value is computed once for each execution. A volatile call stays in the plan.
 
-use arrow::datatypes::FieldRef;
+use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, ScalarValue};
@@ -151,12 +151,39 @@ pub(super) struct StableCall {
     return_field: FieldRef,
 }
 
+/// A value that is known when an execution begins.
 #[derive(Clone, Debug, PartialEq)]
-enum Argument {
+pub(super) enum Argument {
     Constant(ScalarValue),
     /// The parameter at this position.
     Param(usize),
     Call(StableCall),
+}
+
+impl Argument {
+    pub(super) fn of(expr: &Expr) -> Option<Argument> {
+        match expr {
+            Expr::Placeholder(Placeholder { id, field: Some(_) }) => param_index(id).map(Argument::Param),
+            Expr::ScalarFunction(inner) => {
+                // DataFusion's own functions may need the coercion or the simplification of a plan.
+                let is_own = inner.func.inner().is::<Function>() || inner.func.inner().is::<PgCast>();
+                let is_pure =
+                    is_own && matches!(Properties::of(&inner.func).reads, Reads::Arguments | Reads::Style);
+                (is_pure || is_fixed_in_statement(&inner.func))
+                    .then(|| StableCall::with_arguments(expr).map(Argument::Call))?
+            }
+            _ => expr.as_literal().cloned().map(Argument::Constant),
+        }
+    }
+
+    /// The value in the current statement. `None` if a call fails, or if a parameter does not have the type `ty`.
+    pub(super) fn value(&self, params: &[ScalarValue], ty: &DataType) -> Option<ScalarValue> {
+        match self {
+            Argument::Constant(value) => Some(value.clone()),
+            Argument::Param(at) => params.get(*at).filter(|value| value.data_type() == *ty).cloned(),
+            Argument::Call(call) => call.value(params),
+        }
+    }
 }
 
 /// Whether a function may return another result in the next statement, but not within this one.
@@ -186,19 +213,7 @@ impl StableCall {
 
     fn with_arguments(expr: &Expr) -> Option<StableCall> {
         let Expr::ScalarFunction(call) = expr else { return None };
-        let argument = |arg: &Expr| match arg {
-            Expr::Placeholder(Placeholder { id, field: Some(_) }) => param_index(id).map(Argument::Param),
-            Expr::ScalarFunction(inner) => {
-                // DataFusion's own functions may need the coercion or the simplification of a plan.
-                let is_own = inner.func.inner().is::<Function>() || inner.func.inner().is::<PgCast>();
-                let is_pure =
-                    is_own && matches!(Properties::of(&inner.func).reads, Reads::Arguments | Reads::Style);
-                (is_pure || is_fixed_in_statement(&inner.func))
-                    .then(|| StableCall::with_arguments(arg).map(Argument::Call))?
-            }
-            _ => arg.as_literal().cloned().map(Argument::Constant),
-        };
-        let args = call.args.iter().map(argument).collect::<Option<_>>()?;
+        let args = call.args.iter().map(Argument::of).collect::<Option<_>>()?;
         let field = |expr: &Expr| Some(expr.to_field(&DFSchema::empty()).ok()?.1);
         Some(StableCall {
             function: call.func.clone(),
@@ -211,13 +226,7 @@ impl StableCall {
     /// The result in the current statement. `None` if the call fails: the statement may never evaluate it, so it needs a custom plan.
     pub(super) fn value(&self, params: &[ScalarValue]) -> Option<ScalarValue> {
         static OPTIONS: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
-        let value = |(arg, field): (&Argument, &FieldRef)| match arg {
-            Argument::Constant(value) => Some(value.clone()),
-            Argument::Param(at) => {
-                params.get(*at).filter(|value| value.data_type() == *field.data_type()).cloned()
-            }
-            Argument::Call(call) => call.value(params),
-        };
+        let value = |(arg, field): (&Argument, &FieldRef)| arg.value(params, field.data_type());
         let values = self.args.iter().zip(&self.arg_fields).map(value);
         let args = ScalarFunctionArgs {
             args: values.map(|value| value.map(ColumnarValue::Scalar)).collect::<Option<_>>()?,

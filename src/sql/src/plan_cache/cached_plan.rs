@@ -1,9 +1,11 @@
 //! Caches a prepared query's plan between executions. The first execution uses a custom plan for its parameter values. Later ones
-//! use a generic plan with parameter slots, if the query allows one.
+//! use a generic plan with parameter slots, if the query allows one. The values of LIMIT and OFFSET are part of such a plan, so a query
+//! keeps several.
 
 use super::cacheable::{Reuse, StableCall, call_index, without_stable_calls};
 use super::caller::Caller;
 use super::page::{Page, rows_for, serves};
+use super::param_lists::{ParamList, ParamLists};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
@@ -18,7 +20,7 @@ use quiver_analyzer::bind::{Binder, cast_scalar, fixed_size, param_index};
 use quiver_backends::PlanCounts;
 use quiver_base::{Result, SqlType};
 use quiver_exec::{
-    GenericPlan, Rows, RuleSet, Slot, bounds_rank, may_read_ahead, parameters_of_indexed_keys,
+    GenericPlan, RecentPlans, Rows, RuleSet, Slot, bounds_rank, may_read_ahead, parameters_of_indexed_keys,
 };
 use quiver_functions::PgCast;
 use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
@@ -27,14 +29,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Statements with more parameters are planned for each execution, because lists of constants are searched faster than lists of
-/// parameters.
+/// parameters. A list that has a single slot counts as one parameter.
 const PARAMS_MAX: usize = 64;
+
+/// A query keeps the plans for so many different limits.
+const PLANS_MAX: usize = 16;
+
+type Plans = RecentPlans<Box<Kept>, PLANS_MAX>;
 
 /// An array of this size gets a generic plan at its first execution, because DataFusion prints the constants of a custom plan
 /// whenever it names a column.
 const LONG_ARRAY_BYTES: usize = 8 << 10;
 
-/// The cached plan of a query.
+/// The cached plans of a query.
 #[derive(Debug, Default)]
 pub(crate) struct CachedPlan {
     state: Mutex<State>,
@@ -49,9 +56,9 @@ enum State {
     New,
     /// The query has run before, so a generic plan is worth building.
     Wanted,
-    /// An execution is using or building the plan. A concurrent execution gets a custom plan.
+    /// An execution is using or building a plan. A concurrent execution gets a custom plan.
     InUse,
-    Idle(Box<Kept>),
+    Idle(Plans),
     /// The query cannot have a generic plan.
     Never,
 }
@@ -78,11 +85,13 @@ enum SlotType {
     Param(usize, Option<SqlType>),
     /// A call that is evaluated once for each execution.
     Call(StableCall),
+    /// An array that is built once for each execution.
+    List(ParamList),
 }
 
 /// Why an execution did not use the plan.
 enum Miss {
-    /// There is no plan yet, or it was made for other limits or sizes.
+    /// There is no plan yet, or all were made for other limits or sizes.
     NoSuitablePlan,
     /// Another generic plan would not help, because the cache is turned off, a stable call has failed, or a list is too long.
     NeedsCustomPlan,
@@ -95,21 +104,24 @@ impl CachedPlan {
         caller: Caller<'_, '_>,
         params: (&[ScalarValue], &[SqlType]),
     ) -> Result<Option<Rows>> {
-        Ok(self.attempt(caller, params)?.ok())
+        Ok(self.attempt(caller, params, &self.kept)?.ok())
     }
 
+    /// Runs a query with a cached plan, and counts the execution in `executions`.
     fn attempt(
         self: &Arc<Self>,
         caller: Caller<'_, '_>,
         (values, types): (&[ScalarValue], &[SqlType]),
+        executions: &AtomicU64,
     ) -> Result<Result<Rows, Miss>> {
         if !caller.settings().caches_plans() {
             return Ok(Err(Miss::NeedsCustomPlan));
         }
-        let Some(kept) = self.take_here() else { return Ok(Err(Miss::NoSuitablePlan)) };
-        // Puts the plan back however the run ends.
-        let guard = PlanGuard { home: self.clone(), kept: Some(kept), refused: false };
-        let Some(kept) = guard.kept.as_ref().filter(|kept| kept.is_for(caller, values)) else {
+        let Some(plans) = self.take_here() else { return Ok(Err(Miss::NoSuitablePlan)) };
+        // Puts the plans back however the run ends.
+        let mut guard = PlanGuard { home: self.clone(), plans, refused: false };
+        let rules = Binder::methods(caller.settings()).rules;
+        let Some(kept) = guard.plans.find(|kept| kept.is_for(rules, values)) else {
             return Ok(Err(Miss::NoSuitablePlan));
         };
         let page = kept.page.as_ref().map(|(page, _)| page.rows(values)).transpose()?;
@@ -119,7 +131,7 @@ impl CachedPlan {
         }
         let values = kept.values(caller, values, types)?.filter(|values| kept.ready.suits(values));
         let Some(values) = values else { return Ok(Err(Miss::NeedsCustomPlan)) };
-        self.kept.fetch_add(1, Ordering::Relaxed);
+        executions.fetch_add(1, Ordering::Relaxed);
         let Some(context) = context else { return Ok(Ok(Rows::Batches(vec![kept.ready.row(values)?]))) };
         let shared = kept.ready.may_be_continued().then(|| context.shared.clone());
         let rows = caller.engine().run_generic(&kept.ready, context, values, page)?;
@@ -136,10 +148,12 @@ impl CachedPlan {
         (values, types): (&[ScalarValue], &[SqlType]),
     ) -> Result<Rows> {
         if caller.explained().is_none() {
-            let mut attempt = self.attempt(caller, (values, types))?;
+            let mut attempt = self.attempt(caller, (values, types), &self.kept)?;
             if let Err(Miss::NoSuitablePlan) = attempt {
-                Box::pin(self.prepare(caller, plan, values, types)).await;
-                attempt = self.attempt(caller, (values, types))?;
+                let limits_vary = Box::pin(self.prepare(caller, plan, values, types)).await;
+                // A statement that is planned again for each new limit must not appear to reuse its plan.
+                let executions = if limits_vary { &self.made } else { &self.kept };
+                attempt = self.attempt(caller, (values, types), executions)?;
             }
             if let Ok(rows) = attempt {
                 return Ok(rows);
@@ -163,28 +177,40 @@ impl CachedPlan {
         PlanCounts { kept: self.kept.load(Ordering::Relaxed), made: self.made.load(Ordering::Relaxed) }
     }
 
-    /// Builds a generic plan if no suitable one is cached and one may be worthwhile.
+    /// Builds a generic plan if no suitable one is cached and one may be worthwhile. Returns whether the query has had plans for other
+    /// limits.
     async fn prepare(
         self: &Arc<Self>,
         caller: Caller<'_, '_>,
         plan: &LogicalPlan,
         values: &[ScalarValue],
         types: &[SqlType],
-    ) {
+    ) -> bool {
         let is_long =
             |(value, ty): (&ScalarValue, &SqlType)| ty.is_array() && value.size() >= LONG_ARRAY_BYTES;
         let mut state = self.take();
         if matches!(state, State::New) && values.iter().zip(types).any(is_long) {
             state = self.take();
         }
-        let limits_vary = match state {
-            State::Idle(old) => old.page.is_some() || !old.has_limits(values),
-            State::Wanted => false,
-            _ => return,
+        let plans = match state {
+            State::Idle(plans) => plans,
+            State::Wanted => Plans::default(),
+            _ => return false,
         };
-        let mut guard = PlanGuard { home: self.clone(), kept: None, refused: false };
-        guard.kept = make(caller, plan, values, types, limits_vary).await.map(Box::new);
-        guard.refused = guard.kept.is_none();
+        let mut guard = PlanGuard { home: self.clone(), plans, refused: false };
+        let limits_vary = guard.plans.all().iter().any(|old| old.page.is_some() || !old.has_limits(values));
+        // A plan for these values has missed because it was made for tables of other sizes.
+        let rules = Binder::methods(caller.settings()).rules;
+        guard.plans.retain(|old| !old.is_for(rules, values));
+        match make(caller, plan, values, types, limits_vary).await {
+            Some(kept) => {
+                // The guard releases only what the first plan holds, and planning may have left a snapshot in this one.
+                kept.ready.forget_values();
+                guard.plans.add(Box::new(kept));
+            }
+            None => guard.refused = true,
+        }
+        limits_vary
     }
 
     /// Returns the current state, and leaves `Wanted` in place of `New`, `Never` unchanged, and `InUse` in place of any other.
@@ -198,10 +224,10 @@ impl CachedPlan {
         std::mem::replace(&mut *state, left)
     }
 
-    fn take_here(&self) -> Option<Box<Kept>> {
+    fn take_here(&self) -> Option<Plans> {
         let mut state = self.state.lock();
         match std::mem::replace(&mut *state, State::InUse) {
-            State::Idle(kept) => Some(kept),
+            State::Idle(plans) => Some(plans),
             other => {
                 *state = other;
                 None
@@ -210,10 +236,11 @@ impl CachedPlan {
     }
 }
 
-/// Holds the plan during an execution and returns it to the cache on drop.
+/// Holds the plans during an execution and returns them to the cache on drop.
 struct PlanGuard {
     home: Arc<CachedPlan>,
-    kept: Option<Box<Kept>>,
+    /// An execution uses the first of them.
+    plans: Plans,
     /// Whether planning found that the query cannot have a generic plan.
     refused: bool,
 }
@@ -232,22 +259,24 @@ fn holding(rows: Rows, holder: impl Send + 'static) -> Rows {
 
 impl Drop for PlanGuard {
     fn drop(&mut self) {
-        *self.home.state.lock() = match self.kept.take() {
-            Some(kept) => {
-                kept.ready.forget_values();
-                State::Idle(kept)
-            }
-            None if self.refused => State::Never,
-            // The execution was cancelled while the plan was being built.
-            None => State::Wanted,
+        let plans = std::mem::take(&mut self.plans);
+        if let Some(used) = plans.all().first() {
+            used.ready.forget_values();
+        }
+        let state = match (self.refused, plans.all().is_empty()) {
+            (true, _) => State::Never,
+            // The execution was cancelled while the only plan was being built.
+            (false, true) => State::Wanted,
+            (false, false) => State::Idle(plans),
         };
+        *self.home.state.lock() = state;
     }
 }
 
 impl Kept {
     /// Whether the plan's assumptions hold for these parameter values.
-    fn is_for(&self, caller: Caller<'_, '_>, values: &[ScalarValue]) -> bool {
-        self.rules == Binder::methods(caller.settings()).rules
+    fn is_for(&self, rules: RuleSet, values: &[ScalarValue]) -> bool {
+        self.rules == rules
             && self.has_limits(values)
             && self.equal.iter().all(|(param, first)| values.get(*param) == values.get(*first))
             && self
@@ -260,7 +289,7 @@ impl Kept {
         self.limits.iter().all(|(param, value)| values.get(*param) == Some(value))
     }
 
-    /// The value of each slot. `None` if a stable call fails.
+    /// The value of each slot. `None` if a stable call or an item of a list fails.
     fn values(
         &self,
         caller: Caller<'_, '_>,
@@ -281,6 +310,7 @@ impl SlotType {
         let (param, wanted) = match self {
             SlotType::Param(param, wanted) => (*param, wanted),
             SlotType::Call(call) => return Ok(call.value(values)),
+            SlotType::List(list) => return Ok(list.value(values)),
         };
         let (value, ty) = (&values[param], &types[param]);
         let value = match (ty, wanted) {
@@ -302,9 +332,6 @@ async fn make(
     types: &[SqlType],
     limits_vary: bool,
 ) -> Option<Kept> {
-    if values.len() > PARAMS_MAX || Reuse::of(plan) == Reuse::Never {
-        return None;
-    }
     if let Some((for_pages, page, last)) = limits_vary.then(|| for_pages(plan, values)).flatten() {
         let kept = Box::pin(make(caller, &for_pages, values, types, false)).await?;
         // The optimizer may have merged the limit with another one, or removed it.
@@ -312,15 +339,29 @@ async fn make(
             return Some(Kept { page: Some((page, last.end)), ..kept });
         }
     }
+    let (mut plan, mut lists) = (plan.clone(), ParamLists::default());
+    if values.len() > PARAMS_MAX {
+        plan = lists.extract(plan, values).ok()?;
+        if plan.get_parameter_names().ok()?.len() > PARAMS_MAX {
+            return None;
+        }
+    }
+    if Reuse::of(&plan) == Reuse::Never {
+        return None;
+    }
     let binder = caller.binder();
-    let equal = equal_vectors(values, types);
-    let plan = with_one_for_equal(plan.clone(), &equal).ok()?;
+    let mut equal = equal_vectors(values, types);
+    let plan = with_one_for_equal(plan, &equal).ok()?;
+    equal.append(&mut lists.equal);
     let (plan, mut limits) = with_limits(&binder, plan, values, types).ok()?;
     let plan = with_indexed_constants(&binder, plan, (values, types), &mut limits).ok()?;
     let (plan, calls) = without_stable_calls(plan).ok()?;
     let slot_type = |slot: &Slot| {
         if let Some(at) = call_index(&slot.id) {
             return calls.get(at).cloned().map(SlotType::Call);
+        }
+        if let Some(list) = lists.get(&slot.id) {
+            return Some(SlotType::List(list.clone()));
         }
         let param = param_index(&slot.id).filter(|param| *param < types.len())?;
         let wanted = SqlType::of_field(&slot.field);

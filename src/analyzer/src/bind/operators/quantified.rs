@@ -76,7 +76,7 @@ pub(in crate::bind) fn quantified(
 }
 
 /// `left = ANY (right)`, or `left <> ALL (right)` if negated; both are of matching types.
-pub(in crate::bind) fn is_one_of(left: Expr, right: Expr, negated: bool) -> Expr {
+pub fn is_one_of(left: Expr, right: Expr, negated: bool) -> Expr {
     let (operator, quantifier) = if negated { ("<>", Quantifier::All) } else { ("=", Quantifier::Any) };
     let func = one_of(compare_array(operator, quantifier).udf(), negated);
     Expr::ScalarFunction(ScalarFunction { func, args: vec![left, right] })

@@ -1,0 +1,105 @@
+"""A statement keeps its generic plans although its limits change, or its parameters form long lists."""
+
+import uuid
+
+import pytest
+
+DIMENSIONS = 70
+NEAREST = "SELECT id FROM docs ORDER BY v <-> $1"
+
+
+@pytest.fixture
+def docs(admin):
+    admin.execute(f"""CREATE TABLE docs (id int PRIMARY KEY, name varchar(20), key uuid, v vector({DIMENSIONS}));
+        INSERT INTO docs SELECT g, 'n' || g, lpad(to_hex(g), 32, '0')::uuid, array_fill(g, ARRAY[{DIMENSIONS}])
+        FROM generate_series(1, 300) g""")
+    yield admin
+    admin.execute("DEALLOCATE ALL; DROP TABLE docs")
+
+
+def run(db, *values):
+    arguments = ", ".join("NULL" if value is None else f"'{value}'" for value in values)
+    return [row[0] for row in db.execute(f"EXECUTE s({arguments})")]
+
+
+def generic_and_custom(db):
+    return db.execute("SELECT generic_plans, custom_plans FROM pg_prepared_statements WHERE name = 's'").fetchone()
+
+
+def parameters(count, first=1, cast=""):
+    return ", ".join(f"${number}{cast}" for number in range(first, first + count))
+
+
+def test_a_search_keeps_a_plan_for_each_limit_and_offset(docs):
+    docs.execute(f"PREPARE s(vector, int, int) AS {NEAREST} LIMIT $2 OFFSET $3")
+    for limit, offset in [(4, 0), (20, 0), (4, 4)] * 4:
+        assert run(docs, [0] * DIMENSIONS, limit, offset) == list(range(offset + 1, offset + limit + 1))
+    # The first execution gets a custom plan. The second, third and fourth build the generic ones.
+    assert generic_and_custom(docs) == (9, 3)
+
+
+def test_a_new_limit_replaces_the_least_recently_used_plan(docs):
+    docs.execute(f"PREPARE s(vector, int) AS {NEAREST} LIMIT $2")
+    for limit in [1, *range(1, 17), 1, 17]:
+        assert run(docs, [0] * DIMENSIONS, limit) == list(range(1, limit + 1))
+    assert generic_and_custom(docs) == (2, 17)
+    for limit, counts in [(1, (3, 17)), (17, (4, 17)), (2, (4, 18))]:
+        assert run(docs, [0] * DIMENSIONS, limit) == list(range(1, limit + 1))
+        assert generic_and_custom(docs) == counts
+
+
+def test_distant_pages_keep_their_plans(docs):
+    docs.execute("PREPARE s(int) AS SELECT id FROM docs ORDER BY id LIMIT 2 OFFSET $1")
+    for offset in [0, 290] * 4:
+        assert run(docs, offset) == [offset + 1, offset + 2]
+    assert generic_and_custom(docs) == (6, 2)
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT id FROM docs ORDER BY v <-> ARRAY[{}]::vector LIMIT 1",
+        "SELECT id FROM docs ORDER BY v <-> ARRAY[{}]::real[]::vector LIMIT 1",
+        f"""SELECT id FROM (VALUES (CAST(ARRAY[{{}}] AS vector({DIMENSIONS})))) q (wanted)
+        JOIN LATERAL (SELECT id FROM docs ORDER BY v <-> wanted LIMIT 1) found ON true""",
+    ],
+)
+def test_a_vector_of_parameters_has_one_slot(docs, query):
+    docs.execute(f"PREPARE s({', '.join(['float8'] * DIMENSIONS)}) AS {query.format(parameters(DIMENSIONS))}")
+    for near in [7, 100, 250]:
+        assert run(docs, *[near + 0.25] * DIMENSIONS) == [near]
+    assert generic_and_custom(docs) == (2, 1)
+
+
+def test_two_vectors_of_parameters_are_one_only_while_they_are_equal(docs):
+    bounded, ranked = (f"v <-> ARRAY[{parameters(DIMENSIONS, at, '::float8')}]::vector" for at in (1, DIMENSIONS + 1))
+    docs.execute(f"PREPARE s AS SELECT id FROM docs WHERE {bounded} < 10 ORDER BY {ranked} LIMIT 1")
+    for center, near, found in [(5, 5, 5), (9, 9, 9), (9, 50, 10), (20, 20, 20)]:
+        assert run(docs, *[center] * DIMENSIONS, *[near] * DIMENSIONS) == [found]
+    assert generic_and_custom(docs) == (3, 1)
+
+
+@pytest.mark.parametrize(
+    ("column", "declared", "value"),
+    [
+        ("id", "int", int),
+        ("id", "smallint", int),
+        ("id", "bigint", int),
+        ("name", "varchar", "n{}".format),
+        ("key", "uuid", lambda number: uuid.UUID(int=number)),
+    ],
+)
+def test_a_list_of_keys_has_one_slot(docs, column, declared, value):
+    docs.execute(f"""PREPARE s({", ".join([declared] * 70)}) AS
+        SELECT id FROM docs WHERE {column} IN ({parameters(70)}) ORDER BY id""")
+    for first in [1, 100, 280]:
+        keys = range(first, first + 69)
+        assert run(docs, None, *map(value, keys)) == [key for key in keys if key <= 300]
+    assert generic_and_custom(docs) == (2, 1)
+
+
+def test_not_in_a_list_with_a_null_finds_nothing(docs):
+    docs.execute(f"PREPARE s AS SELECT count(*) FROM docs WHERE id NOT IN (300, {parameters(70)})")
+    for last, count in [(70, 229), (1, 230), (None, 0)]:
+        assert run(docs, *range(1, 70), last) == [count]
+    assert generic_and_custom(docs) == (2, 1)
