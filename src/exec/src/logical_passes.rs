@@ -15,6 +15,7 @@ mod vector_views;
 
 use crate::correlated::applied;
 use crate::expressions::subqueries::has_subquery;
+use crate::index_plans::min_max::extremes_of_expressions;
 use crate::plan_nodes::{is_lock_rows, locks_rows};
 use common_constants::with_constants_in_place;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -108,7 +109,9 @@ fn with_all_rules(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPla
     let plan = large_in_as_joins(state, plan)?;
     let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
     let optimize = |plan| state.optimizer().optimize(plan, state, |_, _| {});
-    let plan = release_indexed_conditions(state, optimize(plan)?)?;
+    let plan = extremes_of_expressions(state, optimize(plan)?)?;
+    let plan = if plan.transformed { optimize(plan.data)? } else { plan.data };
+    let plan = release_indexed_conditions(state, plan)?;
     let plan = plan.transform_data(|plan| distinct_counts::for_large_inputs(state, plan))?;
     let plan = if plan.transformed { optimize(plan.data)? } else { plan.data };
     // The other rules must see the vectors themselves, to turn distances into searches.

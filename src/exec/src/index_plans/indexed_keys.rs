@@ -20,7 +20,7 @@ pub fn parameters_of_indexed_keys(plan: &LogicalPlan) -> Result<Vec<String>> {
             }
             _ => return Ok(TreeNodeRecursion::Continue),
         };
-        for key in keys.into_iter().filter_map(|key| as_indexed(key, input)) {
+        for (key, _) in keys.into_iter().filter_map(|key| over_indexed_columns(key, input)) {
             key.apply(|part| {
                 if let Expr::Placeholder(parameter) = part {
                     found.push(parameter.id.clone());
@@ -43,8 +43,9 @@ fn extreme_of(call: &Expr) -> Option<&Expr> {
     }
 }
 
-/// A key over the rows of a plan as an expression over a table's, if it reads the same columns as an indexed expression of that table.
-pub(super) fn as_indexed(key: &Expr, plan: &LogicalPlan) -> Option<Expr> {
+/// A key over the rows of a plan as an expression over those of a scan, if it reads the same columns as an indexed expression of that
+/// table. The expressions themselves may differ, as `meta ->> 'a'` and `meta ->> $1` do.
+pub(super) fn over_indexed_columns<'a>(key: &Expr, plan: &'a LogicalPlan) -> Option<(Expr, &'a TableScan)> {
     let columns = key.column_refs();
     if columns.is_empty() || !columns.iter().all(|column| plan.schema().has_column(column)) {
         return None;
@@ -57,19 +58,19 @@ pub(super) fn as_indexed(key: &Expr, plan: &LogicalPlan) -> Option<Expr> {
         key.clone().transform_up(replace).data().ok()
     };
     match plan {
-        LogicalPlan::TableScan(scan) => is_indexed(key, scan).then(|| key.clone()),
+        LogicalPlan::TableScan(scan) => reads_indexed_columns(key, scan).then(|| (key.clone(), scan)),
         LogicalPlan::Projection(projection) => {
-            as_indexed(&below(&|at| projection.expr[at].clone())?, &projection.input)
+            over_indexed_columns(&below(&|at| projection.expr[at].clone())?, &projection.input)
         }
         LogicalPlan::SubqueryAlias(alias) => {
             let column = |at| Expr::Column(alias.input.schema().qualified_field(at).into());
-            as_indexed(&below(&column)?, &alias.input)
+            over_indexed_columns(&below(&column)?, &alias.input)
         }
-        _ => plan.inputs().into_iter().find_map(|input| as_indexed(key, input)),
+        _ => plan.inputs().into_iter().find_map(|input| over_indexed_columns(key, input)),
     }
 }
 
-fn is_indexed(key: &Expr, scan: &TableScan) -> bool {
+fn reads_indexed_columns(key: &Expr, scan: &TableScan) -> bool {
     let provider = source_as_provider(&scan.source).ok();
     let Some(CollectionTable { table, .. }) = provider.as_ref().and_then(|it| it.downcast_ref()) else {
         return false;

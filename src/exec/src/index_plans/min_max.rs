@@ -1,26 +1,31 @@
 //! Answers `SELECT max(at) FROM events` from an ordered index, by passing only the last row to the aggregate. The least distance from
 //! a vector is found likewise, by a search.
 
-use super::indexed_keys::as_indexed;
+use super::indexed_keys::over_indexed_columns;
 use crate::CollectionTable;
 use crate::expressions::distances::is_distance_function;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use quiver_catalog::IndexMethod;
 use std::sync::Arc;
 
-/// The rule that answers `min` and `max` from the first row in an order.
+const RULE_NAME: &str = "extremes_by_order";
+
+/// The rule that answers `min` and `max` from the first row in an order. [`extremes_of_expressions`] handles indexed expressions,
+/// because a rule cannot reach the compiled keys of indexes.
 #[derive(Debug)]
 pub(crate) struct ExtremesByOrder;
 
 impl OptimizerRule for ExtremesByOrder {
     fn name(&self) -> &str {
-        "extremes_by_order"
+        RULE_NAME
     }
 
     fn apply_order(&self) -> Option<ApplyOrder> {
@@ -32,28 +37,50 @@ impl OptimizerRule for ExtremesByOrder {
     }
 
     fn rewrite(&self, plan: LogicalPlan, _config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
-        if let Some(each) = each_alone(aggregate)? {
-            return Ok(Transformed::yes(each));
-        }
-        if let Some(distance) = least_distance(aggregate) {
-            let order = distance.clone().sort(true, false);
-            let nearest = Sort { expr: vec![order], input: aggregate.input.clone(), fetch: Some(1) };
-            let mut aggregate = aggregate.clone();
-            aggregate.input = Arc::new(LogicalPlan::Sort(nearest));
-            return Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)));
-        }
-        let Some((value, is_greatest)) = extreme(aggregate) else { return Ok(Transformed::no(plan)) };
-        if is_one_row(&aggregate.input) || !is_indexed(&aggregate.input, value) {
-            return Ok(Transformed::no(plan));
-        }
-        let known = Filter::try_new(value.clone().is_not_null(), aggregate.input.clone())?;
-        let order = SortExpr { expr: value.clone(), asc: !is_greatest, nulls_first: false };
-        let first = Sort { expr: vec![order], input: Arc::new(LogicalPlan::Filter(known)), fetch: Some(1) };
-        let mut aggregate = aggregate.clone();
-        aggregate.input = Arc::new(LogicalPlan::Sort(first));
-        Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)))
+        rewritten(plan, &is_indexed_column)
     }
+}
+
+/// Applies the rule to the indexed expressions of an optimised plan. The other rules then have to run again.
+pub(crate) fn extremes_of_expressions(
+    state: &SessionState,
+    plan: LogicalPlan,
+) -> Result<Transformed<LogicalPlan>> {
+    // The session may have turned the optional rules off.
+    if state.optimizers().iter().all(|rule| rule.name() != RULE_NAME) {
+        return Ok(Transformed::no(plan));
+    }
+    let is_indexed = |rows: &LogicalPlan, value: &Expr| {
+        is_indexed_column(rows, value) || is_indexed_expression(rows, value, state)
+    };
+    plan.transform_down_with_subqueries(|node| rewritten(node, &is_indexed))
+}
+
+/// Tells whether a plan returns rows of a table with an index that may have the values of an expression in order.
+type IsIndexed<'a> = &'a dyn Fn(&LogicalPlan, &Expr) -> bool;
+
+fn rewritten(plan: LogicalPlan, is_indexed: IsIndexed<'_>) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
+    if let Some(each) = each_alone(aggregate, is_indexed)? {
+        return Ok(Transformed::yes(each));
+    }
+    if let Some(distance) = least_distance(aggregate) {
+        let order = distance.clone().sort(true, false);
+        let nearest = Sort { expr: vec![order], input: aggregate.input.clone(), fetch: Some(1) };
+        let mut aggregate = aggregate.clone();
+        aggregate.input = Arc::new(LogicalPlan::Sort(nearest));
+        return Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)));
+    }
+    let Some((value, is_greatest)) = extreme(aggregate) else { return Ok(Transformed::no(plan)) };
+    if is_one_row(&aggregate.input) || !is_indexed(&aggregate.input, value) {
+        return Ok(Transformed::no(plan));
+    }
+    let known = Filter::try_new(value.clone().is_not_null(), aggregate.input.clone())?;
+    let order = SortExpr { expr: value.clone(), asc: !is_greatest, nulls_first: false };
+    let first = Sort { expr: vec![order], input: Arc::new(LogicalPlan::Filter(known)), fetch: Some(1) };
+    let mut aggregate = aggregate.clone();
+    aggregate.input = Arc::new(LogicalPlan::Sort(first));
+    Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)))
 }
 
 /// The most aggregates of one query that are looked up separately.
@@ -61,7 +88,7 @@ const ALONE_MAX: usize = 4;
 
 /// Splits `SELECT min(at), max(at)` into separate aggregates and joins their results. Returns `None` unless an index can
 /// answer each of them.
-fn each_alone(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
+fn each_alone(aggregate: &Aggregate, is_indexed: IsIndexed<'_>) -> Result<Option<LogicalPlan>> {
     let calls = &aggregate.aggr_expr;
     if !aggregate.group_expr.is_empty() || !(2..=ALONE_MAX).contains(&calls.len()) {
         return Ok(None);
@@ -117,10 +144,17 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Whether these are rows of a table with an index that may have the values of an expression in order.
-fn is_indexed(plan: &LogicalPlan, value: &Expr) -> bool {
+fn is_indexed_column(plan: &LogicalPlan, value: &Expr) -> bool {
     value.try_as_col().is_some_and(|column| has_key(plan, column))
-        || is_table(plan) && as_indexed(value, plan).is_some_and(|key| key.try_as_col().is_none())
+}
+
+fn is_indexed_expression(plan: &LogicalPlan, value: &Expr, state: &SessionState) -> bool {
+    let Some((key, scan)) = over_indexed_columns(value, plan).filter(|_| is_table(plan)) else {
+        return false;
+    };
+    let provider = source_as_provider(&scan.source).ok();
+    let table = provider.as_ref().and_then(|it| it.downcast_ref::<CollectionTable>());
+    table.is_some_and(|table| table.has_in_order(unnormalize_col(key), state))
 }
 
 fn has_key(plan: &LogicalPlan, column: &Column) -> bool {

@@ -3,12 +3,14 @@
 use super::CollectionScanExec;
 use crate::context::Statement;
 use crate::expressions::lists::widens;
+use crate::plan_nodes::Expression;
 use crate::scan::filter::{Predicate, indexed_column};
 use arrow::compute::SortOptions;
+use arrow::datatypes::Schema;
 use datafusion::physical_expr::PhysicalSortExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column};
 use datafusion::physical_expr::utils::collect_columns;
-use quiver_base::{IndexId, Result, RowId, ShardId};
+use quiver_base::{ColumnId, IndexId, Result, RowId, ShardId};
 use quiver_storage::{FirstRows, IndexScan, Locator, OrderKey, RowFilter, Snapshot, TableLayout};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -26,6 +28,25 @@ pub(super) struct Found {
 #[derive(Clone, Debug, Default)]
 pub(super) struct FirstFound(Arc<OnceLock<Option<Found>>>);
 
+/// The stored or indexed column that sorts as an expression over a table does. The table's column `i` is `ids[i]`.
+pub(super) fn sort_column(
+    expr: &Expression,
+    schema: &Schema,
+    layout: &TableLayout,
+    ids: &[Option<ColumnId>],
+) -> Option<ColumnId> {
+    if let Some(column) = expr.downcast_ref::<Column>() {
+        return ids[column.index()];
+    }
+    indexed_column(expr, layout, ids).or_else(|| {
+        // A join of an int with a bigint sorts by the widened column, which has the order of the column's index.
+        let cast = expr.downcast_ref::<CastExpr>()?;
+        let narrow = cast.expr().data_type(schema).ok()?;
+        let keeps_order = narrow == *cast.cast_type() || widens(&narrow, cast.cast_type());
+        indexed_column(cast.expr(), layout, ids).filter(|_| keeps_order)
+    })
+}
+
 impl CollectionScanExec {
     /// The scan restricted to the needed rows, or `None` if no index can find them.
     pub(crate) fn with_first_rows(&self, needed: FirstRows<PhysicalSortExpr>) -> Option<CollectionScanExec> {
@@ -37,16 +58,7 @@ impl CollectionScanExec {
         let ids = Predicate::ids(&self.table_columns);
         let wanted = needed.map(|key| {
             let expr = self.over_table(key.expr.clone())?;
-            let column = match expr.downcast_ref::<Column>() {
-                Some(column) => ids[column.index()]?,
-                None => indexed_column(&expr, layout, &ids).or_else(|| {
-                    // A join of an int with a bigint sorts by the widened column, which has the order of the column's index.
-                    let cast = expr.downcast_ref::<CastExpr>()?;
-                    let narrow = cast.expr().data_type(&self.table_schema).ok()?;
-                    let keeps_order = narrow == *cast.cast_type() || widens(&narrow, cast.cast_type());
-                    indexed_column(cast.expr(), layout, &ids).filter(|_| keeps_order)
-                })?,
-            };
+            let column = sort_column(&expr, &self.table_schema, layout, &ids)?;
             let SortOptions { descending, nulls_first } = key.options;
             Some(OrderKey { column, descending, nulls_first })
         })?;

@@ -4,6 +4,7 @@ use crate::context::{Statement, statement};
 use crate::expressions::columns::ScanColumn;
 use crate::expressions::params::Expected;
 use crate::scan::filter::{Predicate, is_computed_for_all_rows};
+use crate::scan::in_order::sort_column;
 use crate::scan::join_keys::unique_key;
 use crate::scan::key_lookup::{self, KeyLookup};
 use crate::scan::partitions::{SampledPartitions, rough_rows};
@@ -237,6 +238,18 @@ impl CollectionTable {
             Some(is_computed_for_all_rows(&expr, (&self.table, &layout), &Predicate::ids(&self.columns)))
         };
         computes().unwrap_or(false)
+    }
+
+    /// Whether an ordered index has a key that sorts as an expression over the table's columns does.
+    pub(crate) fn has_in_order(&self, expr: Expr, state: &dyn Session) -> bool {
+        let has = || {
+            let layout = statement(state.config())?.layout(&self.table);
+            let schema = DFSchema::try_from(self.schema.clone()).ok()?;
+            let expr = state.create_physical_expr(expr, &schema).ok()?;
+            let column = sort_column(&expr, &self.schema, &layout, &Predicate::ids(&self.columns))?;
+            Some(layout.orders.iter().flat_map(|order| &order.keys).any(|key| key.column == column))
+        };
+        has().unwrap_or(false)
     }
 
     /// A scan of some columns of all rows.
