@@ -9,6 +9,7 @@ use quiver_index::{Element, RowSet};
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt::Debug;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A predicate over rows, evaluated inside a scan before any top-k is taken.
@@ -95,7 +96,7 @@ pub struct LexemeFilter {
     pub rest: Option<Arc<dyn RowFilter>>,
 }
 
-/// Records that an index has tested the conditions on tsvectors or on scores, which therefore need no recheck.
+/// Records that an index has answered some conditions of a filter exactly, which therefore need no recheck.
 #[derive(Clone, Debug)]
 pub struct Matched {
     /// The filter's other conditions.
@@ -127,16 +128,24 @@ pub struct ScoreCondition {
 quiver_base::opaque_debug!(ScoreFilter);
 quiver_base::opaque_debug!(ScoreCondition);
 
-/// A filter's constraints on stored columns, followed by those on computed columns.
-pub(crate) fn all_constraints<'a>(filter: &'a dyn RowFilter, layout: &TableLayout) -> Cow<'a, [Constraint]> {
+/// A filter's constraints on stored columns, followed by those on computed columns. Also returns the *sufficient* sets among
+/// them, by position: a row that meets all constraints of one such set passes the filter.
+pub(crate) fn all_constraints<'a>(
+    filter: &'a dyn RowFilter,
+    layout: &TableLayout,
+) -> (Cow<'a, [Constraint]>, Vec<Range<usize>>) {
     let mut constraints = Cow::Borrowed(filter.constraints());
+    let mut sufficient = Vec::new();
+    if filter.is_exact() {
+        sufficient.push(0..constraints.len());
+    }
     for computed in &layout.computed {
         let more = filter.constraints_on(computed.of.as_ref(), computed.def.id);
         if !more.is_empty() {
             constraints.to_mut().extend(more);
         }
     }
-    constraints
+    (constraints, sufficient)
 }
 
 /// The limits on the bytes and on the number of vectors that are computed in one batch.

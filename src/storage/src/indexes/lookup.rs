@@ -399,6 +399,8 @@ pub(crate) struct Candidates {
     pub(crate) rows: Vec<u32>,
     /// The index that found the rows, or `None` if they were found without one of the table's indexes.
     pub(crate) index: Option<IndexId>,
+    /// Whether all of these rows are known to pass.
+    pub(crate) is_exact: bool,
 }
 
 /// An upper bound on the number of rows that meet these constraints. Returns `None` if no lookup index applies.
@@ -434,7 +436,8 @@ pub(crate) fn candidates(
             }
         }
     }
-    best.map(|(_, id, found)| Ok(Candidates { rows: found.positions()?, index: Some(id) })).transpose()
+    best.map(|(_, id, found)| Ok(Candidates { rows: found.positions()?, index: Some(id), is_exact: false }))
+        .transpose()
 }
 
 /// The values to which some constraints confine the table's partition key, if they list any.
@@ -459,7 +462,7 @@ pub(crate) fn partition_key_candidates(
     let def = LookupDef { id: IndexId(0), column, kind: LookupKind::Values };
     let found = unless_out_of_memory(Found::of(rows, layout, def, &Allowed::Values(keys.clone())))?;
     let found = found.filter(|found| found.bound() <= found.bound_max(rows.rows()));
-    found.map(|found| Ok(Candidates { rows: found.positions()?, index: None })).transpose()
+    found.map(|found| Ok(Candidates { rows: found.positions()?, index: None, is_exact: false })).transpose()
 }
 
 /// The rows of a segment that can pass a filter with these constraints on vectors; `None` if no index narrows them down enough.
@@ -490,7 +493,7 @@ fn without_vector(segment: &Segment, column: ColumnId) -> Result<Option<Candidat
     let Some(vectors) = segment.vectors(column)? else { return Ok(None) };
     let all = if vectors.present() == vectors.rows() { 0..0 } else { 0..vectors.rows() };
     let rows = all.filter(|row| !vectors.is_present(*row)).collect();
-    vectors.intact().map(|()| Some(Candidates { rows, index: None }))
+    vectors.intact().map(|()| Some(Candidates { rows, index: None, is_exact: false }))
 }
 
 /// The rows whose vector is inside a radius. The result is complete, because a graph's codes rule out only rows that cannot
@@ -518,7 +521,7 @@ fn inside(
     graph.as_ref().map_or(Ok(()), |(_, graph)| graph.intact()).and_then(|()| vectors.intact())?;
     let mut rows: Vec<u32> = found.into_iter().map(|neighbor| neighbor.row).collect();
     rows.sort_unstable();
-    Ok(Some(Candidates { rows, index: graph.map(|(id, _)| id) }))
+    Ok(Some(Candidates { rows, index: graph.map(|(id, _)| id), is_exact: false }))
 }
 
 #[cfg(test)]

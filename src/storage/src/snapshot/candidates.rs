@@ -25,6 +25,8 @@ pub(super) struct IndexedFilter<'a> {
     layout: &'a TableLayout,
     pub(super) filter: &'a dyn RowFilter,
     pub(super) constraints: Cow<'a, [Constraint]>,
+    /// The sets of constraints that are sufficient for a row to pass the filter.
+    sufficient: Vec<Range<usize>>,
     alternatives: Cow<'a, [Vec<Constraint>]>,
     pub(super) lexemes: Option<Arc<LexemeFilter>>,
     pub(super) scores: Option<ScoreFilter>,
@@ -37,6 +39,8 @@ struct Entries {
     id: IndexId,
     index: Arc<OrderIndex>,
     ranges: Vec<Range<usize>>,
+    /// Whether the rows of all these entries pass the filter.
+    is_exact: bool,
 }
 
 impl Entries {
@@ -49,13 +53,13 @@ impl Entries {
         let mut rows: Vec<u32> =
             self.ranges.into_iter().flatten().map(|at| self.index.position(at)).collect();
         rows.sort_unstable();
-        self.index.intact().map(|()| Candidates { rows, index: Some(self.id) })
+        self.index.intact().map(|()| Candidates { rows, index: Some(self.id), is_exact: self.is_exact })
     }
 }
 
 impl<'a> IndexedFilter<'a> {
     pub(super) fn new(filter: &'a dyn RowFilter, layout: &'a TableLayout) -> IndexedFilter<'a> {
-        let constraints = all_constraints(filter, layout);
+        let (constraints, sufficient) = all_constraints(filter, layout);
         let computed = filter.computed_alternatives(layout);
         let alternatives = if computed.is_empty() { filter.alternatives().into() } else { computed.into() };
         let lexemes = filter.lexemes(layout).map(Arc::new);
@@ -63,6 +67,7 @@ impl<'a> IndexedFilter<'a> {
             layout,
             filter,
             constraints,
+            sufficient,
             alternatives,
             lexemes,
             scores: filter.scores(layout),
@@ -108,6 +113,7 @@ impl<'a> IndexedFilter<'a> {
             layout,
             filter,
             constraints,
+            sufficient: Vec::new(),
             alternatives,
             lexemes: None,
             scores: None,
@@ -151,9 +157,10 @@ impl<'a> IndexedFilter<'a> {
                 found => Ok(found),
             };
         };
-        // A lookup file wins a tie, because it already has the rows of each value in position order.
+        // A lookup file has the rows of each value in position order, so it wins a tie unless the entries spare the recheck.
         let others = || count_candidates(coded(part), self.layout, &self.constraints).ok().flatten();
-        match entries.len() > FEW_CANDIDATES
+        match !entries.is_exact
+            && entries.len() > FEW_CANDIDATES
             && !self.has_only_cold_alternative(part, entries.id)
             && others().is_some_and(|others| others <= entries.len())
         {
@@ -205,7 +212,8 @@ impl<'a> IndexedFilter<'a> {
         for constraints in self.alternatives.iter() {
             let side = self.with_constraints(constraints.into());
             let Some(found) = side.candidates(part)? else { return Ok(None) };
-            all.get_or_insert(Candidates { rows: Vec::new(), index: found.index }).rows.extend(found.rows);
+            let empty = Candidates { rows: Vec::new(), index: found.index, is_exact: false };
+            all.get_or_insert(empty).rows.extend(found.rows);
         }
         if let Some(all) = &mut all {
             all.rows.sort_unstable();
@@ -228,7 +236,7 @@ impl<'a> IndexedFilter<'a> {
             };
             index.prefetch(&keys.ranges)?;
             let ranges = index.entries(keys).collect();
-            let entries = Entries { id: order.id, index, ranges };
+            let entries = Entries { id: order.id, index, ranges, is_exact: keys.meets_any(&self.sufficient) };
             if fewest.as_ref().is_none_or(|fewest| entries.len() < fewest.len()) {
                 fewest = Some(entries);
             }

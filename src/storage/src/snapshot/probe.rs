@@ -118,7 +118,7 @@ impl IndexProbe {
         filter: Option<&dyn RowFilter>,
         strict_keys: Vec<IndexId>,
     ) -> IndexProbe {
-        let common = filter.map_or_else(Vec::new, |filter| all_constraints(filter, &layout).into_owned());
+        let common = filter.map_or_else(Vec::new, |filter| all_constraints(filter, &layout).0.into_owned());
         let covering =
             (0..layout.orders.len()).filter(|at| layout.orders[*at].covers(&layout, filter)).collect();
         IndexProbe {

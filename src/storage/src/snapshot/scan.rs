@@ -7,7 +7,7 @@ use super::part::Part;
 use super::presence::Positions;
 use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
 use crate::filter::Matched;
-use crate::indexes::lookup::{near_candidates, partition_key_candidates};
+use crate::indexes::lookup::{Candidates, near_candidates, partition_key_candidates};
 use crate::visibility::Alive;
 use crate::{RowFilter, TableLayout};
 use quiver_base::{ColumnId, IndexId, Result, batch_bytes};
@@ -278,7 +278,7 @@ fn may_pass_by_values(
                 found => Ok(found),
             });
             return Ok(match found.transpose()?.flatten() {
-                Some(found) => (by_group(&found.rows, vec![all]), found.index),
+                Some(found) => of_candidates(&found, vec![all]),
                 None => (vec![Piece::of((0, all))], None),
             });
         }
@@ -295,7 +295,7 @@ fn may_pass_by_values(
         None => near_candidates(&sealed.segment, layout, constraints)?,
     };
     if let Some(found) = found {
-        return Ok((by_group(&found.rows, groups), found.index));
+        return Ok(of_candidates(&found, groups));
     }
     let may_match = match groups.as_slice() {
         [only] if only.len() <= UNPRUNED_ROWS_MAX => Vec::new(),
@@ -305,6 +305,15 @@ fn may_pass_by_values(
     };
     let groups = groups.into_iter().enumerate().filter(|(at, _)| may_match.get(*at) != Some(&false));
     Ok((groups.map(Piece::of).collect(), None))
+}
+
+/// Candidates divided by row group, and the index that found them.
+fn of_candidates(found: &Candidates, groups: Vec<Range<u32>>) -> (Vec<Piece>, Option<IndexId>) {
+    let mut pieces = by_group(&found.rows, groups);
+    if found.is_exact {
+        pieces.iter_mut().for_each(|piece| piece.matched = Some(Matched { rest: None, only: None }));
+    }
+    (pieces, found.index)
 }
 
 /// Ascending positions divided by row group; groups without any are left out.

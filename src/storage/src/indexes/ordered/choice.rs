@@ -5,6 +5,7 @@ use super::{KeyRanges, OrderDef, OrderKey};
 use crate::filter::all_constraints;
 use crate::{Allowed, Constraint, RowFilter, TableLayout};
 use quiver_base::{ColumnId, IndexId, Result};
+use std::ops::Range;
 
 /// The rows that a query needs: the first rows, in some order, of each of the first groups. `ORDER BY … LIMIT` has one group.
 /// `DISTINCT ON` needs one row of each group. `GROUP BY … ORDER BY … LIMIT` needs all rows of some groups.
@@ -146,6 +147,8 @@ pub struct IndexScan<'a> {
     constraints: Vec<Constraint>,
     /// The number of constraints that come from the outer row.
     outer: usize,
+    /// The sets of constraints that are sufficient for a row to pass the filter.
+    sufficient: Vec<Range<usize>>,
 }
 
 impl<'a> IndexScan<'a> {
@@ -158,8 +161,11 @@ impl<'a> IndexScan<'a> {
         outer: &[Constraint],
     ) -> Result<Option<IndexScan<'a>>> {
         let mut constraints = outer.to_vec();
+        let mut sufficient: Vec<Range<usize>> = Vec::new();
         if let Some(filter) = filter {
-            constraints.extend_from_slice(&all_constraints(filter, layout));
+            let (own, sets) = all_constraints(filter, layout);
+            constraints.extend_from_slice(&own);
+            sufficient.extend(sets.into_iter().map(|set| outer.len() + set.start..outer.len() + set.end));
         }
         let alternatives = filter.filter(|_| outer.is_empty()).map_or(&[][..], RowFilter::alternatives);
         let known = |column: ColumnId| {
@@ -197,6 +203,7 @@ impl<'a> IndexScan<'a> {
                 filter,
                 constraints,
                 outer: outer.len(),
+                sufficient,
             })
         }))
     }
@@ -228,10 +235,7 @@ impl<'a> IndexScan<'a> {
 
     /// The filter, unless all rows in the ranges pass it.
     pub(crate) fn residual(&self) -> Option<&'a dyn RowFilter> {
-        let is_met = |filter: &dyn RowFilter| {
-            filter.is_exact() && self.ranges.meets(self.outer..self.outer + filter.constraints().len())
-        };
-        self.filter.filter(|filter| !is_met(*filter))
+        self.filter.filter(|_| !self.ranges.meets_any(&self.sufficient))
     }
 }
 

@@ -123,6 +123,11 @@ impl KeyRanges {
     pub(super) fn meets(&self, mut constraints: Range<usize>) -> bool {
         constraints.all(|at| self.met.unbounded_shr(at as u32) & 1 == 1)
     }
+
+    /// Whether all rows in the ranges meet the constraints of one of these sets.
+    pub(crate) fn meets_any(&self, sets: &[Range<usize>]) -> bool {
+        sets.iter().any(|set| self.meets(set.clone()))
+    }
 }
 
 /// The values that a constraint allows, encoded; `None` if it lists none, or too many.
