@@ -29,8 +29,8 @@ pub trait RowFilter: Any + Send + Sync + Debug {
         &[]
     }
     /// The constraints that the predicate puts on an indexed expression, as if its value were a column.
-    fn constraints_on(&self, _value: &dyn ComputedValues, _column: ColumnId) -> Vec<Constraint> {
-        Vec::new()
+    fn constraints_on(&self, _value: &dyn ComputedValues, _column: ColumnId) -> ValueConstraints {
+        ValueConstraints::default()
     }
     /// Whether every row that meets the [constraints](RowFilter::constraints) passes.
     fn is_exact(&self) -> bool {
@@ -63,6 +63,15 @@ pub trait RowFilter: Any + Send + Sync + Debug {
     }
     /// Equal keys mean equal predicates: results may be cached under it. `None`: do not cache (volatile).
     fn cache_key(&self) -> Option<&str>;
+}
+
+/// The constraints that a filter puts on an indexed expression.
+#[derive(Debug, Default)]
+pub struct ValueConstraints {
+    /// A row that passes meets all of these.
+    pub all: Vec<Constraint>,
+    /// Whether every row that meets them passes.
+    pub is_exact: bool,
 }
 
 /// A filter that reads fields of documents as if they were columns. Segments keep their values, so that the next filter on a
@@ -141,8 +150,11 @@ pub(crate) fn all_constraints<'a>(
     }
     for computed in &layout.computed {
         let more = filter.constraints_on(computed.of.as_ref(), computed.def.id);
-        if !more.is_empty() {
-            constraints.to_mut().extend(more);
+        if more.is_exact {
+            sufficient.push(constraints.len()..constraints.len() + more.all.len());
+        }
+        if !more.all.is_empty() {
+            constraints.to_mut().extend(more.all);
         }
     }
     (constraints, sufficient)

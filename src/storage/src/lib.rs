@@ -41,7 +41,7 @@ pub use env::{StorageEnv, StorageOptions};
 pub use expiry::{Expiry, ExpiryRule};
 pub use filter::{
     ColumnStats, ComputedVectors, DocumentField, FieldFilter, LexemeFilter, Matched, RowFilter,
-    ScoreCondition, ScoreFilter, VectorForm,
+    ScoreCondition, ScoreFilter, ValueConstraints, VectorForm,
 };
 pub use indexes::lookup::{
     Allowed, Constraint, Formula, LexemeQuery, LookupCode, LookupDef, LookupKind, Near, Share,

@@ -15,7 +15,7 @@ use datafusion::physical_expr::expressions::{BinaryExpr, Column};
 use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use quiver_base::ColumnId;
 use quiver_functions::{Properties, Reads};
-use quiver_storage::{ComputedColumn, Constraint, TableLayout};
+use quiver_storage::{Allowed, ComputedColumn, Constraint, TableLayout, ValueConstraints};
 use std::any::Any;
 use std::sync::Arc;
 
@@ -32,10 +32,13 @@ impl ExprFilter {
     }
 
     /// Implements [`RowFilter::constraints_on`](quiver_storage::RowFilter::constraints_on).
-    pub(super) fn on_value(&self, value: &IndexedValues, id: ColumnId) -> Option<Vec<Constraint>> {
-        let mut constraints = self.with_columns(&[(id, self.over_own_columns(value)?)])?.all;
-        constraints.retain(|constraint| constraint.column == id);
-        Some(constraints)
+    pub(super) fn on_value(&self, value: &IndexedValues, id: ColumnId) -> Option<ValueConstraints> {
+        let found = self.with_columns(&[(id, self.over_own_columns(value)?)])?;
+        // An index also has a NULL for a row on which its expression fails.
+        let is_on_values = |it: &Constraint| it.column == id && !matches!(it.allowed, Allowed::Null);
+        let is_exact = found.is_exact && found.all.iter().all(is_on_values);
+        let all = found.all.into_iter().filter(|constraint| constraint.column == id).collect();
+        Some(ValueConstraints { all, is_exact })
     }
 
     /// Implements [`RowFilter::computed_alternatives`](quiver_storage::RowFilter::computed_alternatives).

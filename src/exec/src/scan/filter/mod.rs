@@ -43,7 +43,7 @@ use quiver_catalog::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
     Allowed, ColumnStats, ComputedColumn, ComputedValues, Constraint, FieldFilter, LexemeFilter, LookupKind,
-    RowFilter, ScoreFilter, TableLayout, batch_of,
+    RowFilter, ScoreFilter, TableLayout, ValueConstraints, batch_of,
 };
 use std::any::Any;
 use std::collections::HashSet;
@@ -92,7 +92,7 @@ impl Predicate {
     /// The names of the table's indexes that can serve the predicate. The list is empty while a value is unknown.
     pub(crate) fn indexes<'a>(&self, table: &'a Table, layout: &TableLayout) -> Vec<&'a str> {
         let Some(prepared) = &self.prepared else { return Vec::new() };
-        let on_value = |it: &ComputedColumn| prepared.constraints_on(it.of.as_ref(), it.def.id);
+        let on_value = |it: &ComputedColumn| prepared.constraints_on(it.of.as_ref(), it.def.id).all;
         let on_values: Vec<Constraint> = layout.computed.iter().flat_map(on_value).collect();
         let computed_alternatives = prepared.computed_alternatives(layout);
         let serves = |index: &&Index| {
@@ -407,11 +407,11 @@ impl RowFilter for ExprFilter {
         condition.as_ref().is_some_and(|it| implies(&conjuncts(&self.of.predicate), &conjuncts(it)))
     }
 
-    fn constraints_on(&self, value: &dyn ComputedValues, column: ColumnId) -> Vec<Constraint> {
+    fn constraints_on(&self, value: &dyn ComputedValues, column: ColumnId) -> ValueConstraints {
         let value = (value as &dyn Any).downcast_ref::<IndexedValues>();
         match value.filter(|_| !self.volatile) {
             Some(value) => self.on_value(value, column).unwrap_or_default(),
-            None => Vec::new(),
+            None => ValueConstraints::default(),
         }
     }
 

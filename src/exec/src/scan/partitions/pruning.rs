@@ -182,7 +182,7 @@ impl Pruner<'_> {
             let predicate = self.predicate.filter(|_| key.expression.is_some())?;
             let value = self.view.partition_expressions(level, directory).get(at)?.as_ref()?;
             let predicate = predicate.renumbered(|id| column_in(level, self.root, id)).ok()?;
-            Some(predicate.known()?.constraints_on(value.as_ref(), key.column))
+            Some(predicate.known()?.constraints_on(value.as_ref(), key.column).all)
         };
         find().unwrap_or_default()
     }
