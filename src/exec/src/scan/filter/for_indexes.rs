@@ -104,7 +104,7 @@ impl ExprFilter {
 }
 
 /// Whether the calls without columns may run although no row may need them.
-fn may_fold(predicate: &Expression) -> bool {
+pub(super) fn may_fold(predicate: &Expression) -> bool {
     let must_wait = |part: &Expression| {
         let call = part.downcast_ref::<ScalarFunctionExpr>().filter(|_| collect_columns(part).is_empty());
         Ok(call.is_some_and(|call| {

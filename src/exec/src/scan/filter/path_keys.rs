@@ -1,10 +1,9 @@
 //! Rewrites the tests of JSON paths that read one top-level key, such as `meta @@ '$.year > 2020'`, so that they read a field that
 //! storage can cache. That field is the document without its other members.
 
-use super::cache_key::is_lasting;
+use super::for_indexes::may_fold;
 use crate::expressions::resolve::{Unknowns, without_rows};
 use crate::plan_nodes::Expression;
-use arrow::datatypes::Schema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
@@ -54,5 +53,5 @@ fn over_only_member(expr: &Expression) -> Option<Expression> {
 fn is_constant(expr: &Expression) -> bool {
     collect_columns(expr).is_empty()
         && Unknowns::of(expr).is_ok_and(|unknowns| !unknowns.any())
-        && is_lasting(expr, &Schema::empty())
+        && may_fold(expr)
 }
