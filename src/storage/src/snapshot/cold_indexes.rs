@@ -3,6 +3,7 @@
 use super::candidates::IndexedFilter;
 use super::part::Part;
 use super::{ScanRequest, Snapshot};
+use crate::indexes::lookup::Candidates;
 use crate::indexes::ranged::if_memory_allows;
 use crate::io_threads::overlapped;
 use crate::{IndexScan, OrderDef, RowFilter, Segment, TableLayout};
@@ -86,22 +87,27 @@ pub(super) fn prefetch_candidates<'a>(
 ) -> Result<()> {
     let filter = indexed.filter;
     let search = |part: &Part, segment: &Segment| {
-        let Some((rows, request)) = candidates(part, layout, filter)?.zip(request) else { return Ok(()) };
+        let Some((Candidates { rows, is_exact, .. }, request)) =
+            candidates(part, layout, filter)?.zip(request)
+        else {
+            return Ok(());
+        };
         // A scan with a small limit asks for small batches, and may stop after the first.
         if rows.is_empty() || rows.len() > PREFETCHED_ROWS_MAX.min(request.batch_rows) {
             return Ok(());
         }
         let rows: Vec<Range<u32>> = rows.into_iter().map(|row| row..row + 1).collect();
-        let columns: Vec<ColumnId> = [filter.columns(), &request.columns].concat();
+        let tested: &[ColumnId] = if is_exact { &[] } else { filter.columns() };
+        let columns: Vec<ColumnId> = [tested, &request.columns].concat();
         segment.prefetch_rows(&columns, &rows)
     };
     Snapshot::in_cold_segments(shards, |segment| indexed.is_cold(segment), search)
 }
 
-fn candidates(part: &Part, layout: &TableLayout, filter: &dyn RowFilter) -> Result<Option<Vec<u32>>> {
+fn candidates(part: &Part, layout: &TableLayout, filter: &dyn RowFilter) -> Result<Option<Candidates>> {
     let indexed = IndexedFilter::new(filter, layout);
     match indexed.matches(part)? {
-        Some(rows) => Ok(Some(rows)),
-        None => Ok(indexed.candidates(part)?.map(|found| found.rows)),
+        Some(rows) => Ok(Some(Candidates { rows, index: None, is_exact: false })),
+        None => indexed.candidates(part),
     }
 }
