@@ -2,6 +2,7 @@
 
 import uuid
 
+import psycopg
 import pytest
 
 DIMENSIONS = 70
@@ -103,3 +104,35 @@ def test_not_in_a_list_with_a_null_finds_nothing(docs):
     for last, count in [(70, 229), (1, 230), (None, 0)]:
         assert run(docs, *range(1, 70), last) == [count]
     assert generic_and_custom(docs) == (2, 1)
+
+
+def cached_texts(db, start):
+    cached = db.execute("SELECT statement FROM quiver.plan_cache WHERE pid = pg_backend_pid()")
+    return [text for (text,) in cached if text.startswith(start)]
+
+
+@pytest.mark.parametrize(
+    ("column", "item"), [("key", "'{:032x}'::uuid"), ("name", "'n{}'::VARCHAR"), ("id", "{}::INTEGER")]
+)
+def test_lists_of_cast_literals_share_a_plan_at_any_length(docs, column, item):
+    start = f"SELECT count(*) FROM docs WHERE {column} "
+    for count in [40, 50, 600]:
+        items = ", ".join(map(item.format, range(1, count + 1)))
+        assert docs.execute(f"{start}IN ({items})").fetchone() == (min(count, 300),)
+        assert docs.execute(f"{start}NOT IN ({items})").fetchone() == (max(300 - count, 0),)
+    assert sorted(cached_texts(docs, start)) == [start + "<> ALL ($1)", start + "= ANY ($1)"]
+
+
+@pytest.mark.parametrize(
+    ("column", "item", "last", "sqlstate"),
+    [
+        ("key", "'{:032x}'::uuid", "'x'::uuid", "22P02"),
+        ("name", "'{:032x}'::uuid", f"'{0:032x}'::uuid", "42883"),
+        ("id", "{}::int", "3000000000::int", "22003"),
+    ],
+)
+def test_a_list_of_cast_literals_keeps_its_errors(docs, column, item, last, sqlstate):
+    for count in [40, 50, 60]:
+        with pytest.raises(psycopg.Error) as raised:
+            docs.execute(f"SELECT id FROM docs WHERE {column} IN ({', '.join(map(item.format, range(count)))}, {last})")
+        assert raised.value.sqlstate == sqlstate

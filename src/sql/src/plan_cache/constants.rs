@@ -12,7 +12,7 @@ pub(crate) use written::Written;
 
 use quiver_base::SqlType;
 use quiver_types::oids::shows_name;
-use quiver_types::tokens::{TokenKind, Tokens};
+use quiver_types::tokens::{Token, TokenKind, Tokens};
 use std::borrow::Cow;
 
 /// A literal of a statement, or a list of literals that can be passed as one value.
@@ -36,7 +36,11 @@ enum Kind {
     Strings,
     /// Strings that take their type from the cast of their array, or from the column before `IN`.
     UntypedStrings,
-    /// The integers of an `IN` list, which take the type of its column.
+    /// The strings of an `IN` list that are each cast to `uuid`. The casts change nothing if its column has that type.
+    CastUuids,
+    /// The same for casts to `text` or `varchar`.
+    CastTexts,
+    /// The integers of an `IN` list, which take the type of its column. Each may have a cast to a type that holds it.
     UntypedIntegers,
 }
 
@@ -72,11 +76,19 @@ impl<'a> Constant<'a> {
         match self.kind {
             Kind::String => string_value(self.source).unwrap_or_default(),
             Kind::Number(_) | Kind::Vector => Cow::Borrowed(self.source),
+            Kind::UntypedIntegers if self.source.contains("::") => {
+                let is_kept =
+                    |token: &Token<'_>| token.kind == TokenKind::Number || token.is("-") || token.is(",");
+                let items: String =
+                    Tokens::new(self.source).filter(is_kept).map(|token| token.text).collect();
+                Cow::Owned(format!("{{{items}}}"))
+            }
             Kind::Numbers(_) | Kind::UntypedIntegers => {
                 Cow::Owned(format!("{{{}}}", &self.source[1..self.source.len() - 1]))
             }
-            Kind::Strings | Kind::UntypedStrings => {
-                let strings = Tokens::new(self.source).filter(|token| token.kind != TokenKind::Symbol);
+            Kind::Strings | Kind::UntypedStrings | Kind::CastUuids | Kind::CastTexts => {
+                let strings = Tokens::new(self.source)
+                    .filter(|token| !matches!(token.kind, TokenKind::Symbol | TokenKind::Word));
                 let quoted = strings
                     .filter_map(|token| string_value(token.text))
                     .map(|item| format!("\"{}\"", item.replace('\\', "\\\\").replace('"', "\\\"")));
@@ -91,17 +103,24 @@ impl<'a> Constant<'a> {
             Kind::Number(width) => Some(width.ty()),
             Kind::Numbers(width) => Some(SqlType::Array(Box::new(width.ty()))),
             Kind::Strings => Some(SqlType::Array(Box::new(SqlType::Text))),
-            Kind::String | Kind::Vector | Kind::UntypedStrings | Kind::UntypedIntegers => None,
+            Kind::String
+            | Kind::Vector
+            | Kind::UntypedStrings
+            | Kind::CastUuids
+            | Kind::CastTexts
+            | Kind::UntypedIntegers => None,
         }
     }
 
     /// Whether the constant would have this type in a place that has given it to a parameter.
     fn can_have(self, ty: &SqlType) -> bool {
-        use SqlType::{Array, Halfvec, Int2, Int4, Int8, Vector};
+        use SqlType::{Array, Halfvec, Int2, Int4, Int8, Text, Uuid, Vector};
         match self.kind {
             Kind::Vector => matches!(ty, Vector(_) | Halfvec(_)),
             Kind::UntypedIntegers => matches!(ty, Array(item) if matches!(**item, Int2 | Int4 | Int8)),
             Kind::UntypedStrings => matches!(ty, Array(item) if !shows_name(item) && !item.is_array()),
+            Kind::CastUuids => matches!(ty, Array(item) if matches!(**item, Uuid)),
+            Kind::CastTexts => matches!(ty, Array(item) if matches!(**item, Text)),
             Kind::String | Kind::Number(_) | Kind::Numbers(_) | Kind::Strings => true,
         }
     }

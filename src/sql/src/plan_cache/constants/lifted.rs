@@ -57,6 +57,8 @@ impl<'a> Lifted<'a> {
             Kind::Strings => 2,
             Kind::UntypedStrings => 3,
             Kind::UntypedIntegers => 4,
+            Kind::CastUuids => 5,
+            Kind::CastTexts => 6,
             Kind::Number(width) => 8 + width as u64,
             Kind::Numbers(width) => 16 + width as u64,
         };

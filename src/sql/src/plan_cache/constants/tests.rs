@@ -98,6 +98,26 @@ fn a_long_list_after_a_column_is_one_parameter() {
 }
 
 #[test]
+fn a_long_list_with_one_cast_is_one_parameter() {
+    let query =
+        |item: &str, last: &str| format!("select where a in ({}{last})", format!("{item}, ").repeat(20));
+    for (item, value) in [("'x'::uuid", "\"x\""), ("'x' :: VARCHAR", "\"x\""), ("-1::int4", "-1")] {
+        let array = format!("{{{}}}", [value; 21].join(","));
+        assert_lifts(&query(item, item), "select where a = ANY ($1)", &[&array]);
+    }
+    for (item, last) in [
+        ("'x'::uuid", "'x'"),
+        ("'x'", "'x'::uuid"),
+        ("'x'::uuid", "'x'::text"),
+        ("'x'::varchar(1)", "'x'::varchar(1)"),
+        ("'x'::mood", "'x'::mood"),
+        ("1::int", "3000000000::int"),
+    ] {
+        assert!(forced(&query(item, last)).unwrap().0.starts_with("select where a in ($1"), "{item}, {last}");
+    }
+}
+
+#[test]
 fn constants_whose_values_the_planner_needs_stay() {
     let sql = "select a->'b'->>0 from t where 1=0 or ('c' <> 'd') and e % 2 = 3 order by v <-> '[4]' limit 5 offset 6";
     let text = "select a->'b'->>0 from t where 1=0 or ('c' <> 'd') and e % $1 = $2 order by v <-> $3 limit 5 offset $4";

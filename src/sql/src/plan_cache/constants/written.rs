@@ -153,10 +153,11 @@ impl<'a> Reader<'a> {
         Some((first.start..last.end(), kind.map(|kind| Constant { kind, source })))
     }
 
-    /// Reads a list that has only numbers or only strings, from its opening bracket on.
+    /// Reads a list that has only numbers or only strings, from its opening bracket on. All items must have the same cast, or none.
     fn list(&self, rest: &mut Tokens<'a>, [open, close]: [&str; 2]) -> Option<List<'a>> {
         let start = rest.next().filter(|token| token.is(open))?.start;
         let (mut items, mut count) = (None, 0);
+        let mut cast: Option<&'a str> = None;
         loop {
             let kind = self.literal(rest.next()?, rest)?.1?.kind;
             let widest = match (items.unwrap_or(kind), kind) {
@@ -164,12 +165,21 @@ impl<'a> Reader<'a> {
                 (Kind::String, Kind::String) => Kind::String,
                 _ => return None,
             };
-            (items, count) = (Some(widest), count + 1);
-            match rest.next()? {
+            let (mut after, mut own_cast) = (rest.next()?, None);
+            if after.is("::") {
+                own_cast = Some(rest.next().filter(|ty| ty.kind == TokenKind::Word)?.text);
+                after = rest.next()?;
+            }
+            if count > 0 && own_cast != cast {
+                return None;
+            }
+            (items, count, cast) = (Some(widest), count + 1, own_cast);
+            match after {
                 next if next.is(",") => {}
                 next if next.is(close) => {
                     return Some(List {
                         items: widest,
+                        cast,
                         count,
                         source: &self.sql[start..next.end()],
                         end: next.end(),
@@ -183,7 +193,7 @@ impl<'a> Reader<'a> {
     /// `ARRAY[…]`.
     fn array(&mut self, word: Token<'a>) -> Option<Place<'a>> {
         let mut rest = self.tokens.clone();
-        let list = self.list(&mut rest, ["[", "]"])?;
+        let list = self.list(&mut rest, ["[", "]"]).filter(|list| list.cast.is_none())?;
         let mut after = rest.clone();
         let cast =
             after.next().filter(|token| token.is("::") || token.is("as") && self.follows(&["cast", "("]));
@@ -226,12 +236,11 @@ impl<'a> Reader<'a> {
             .clone()
             .next()
             .is_none_or(|next| next.kind == TokenKind::Word || is_one_of(&next, &[")", ",", ";"]));
-        let kind = match list.items {
-            _ if !is_last || !self.follows_column() => None,
-            Kind::Number(Width::Numeric) => None,
-            Kind::Number(_) => Some(Kind::UntypedIntegers),
-            _ => Some(Kind::UntypedStrings),
-        };
+        let kind = list.kind_after_in().filter(|_| is_last && self.follows_column());
+        // The items may still be parameters of their own.
+        if kind.is_none() && list.cast.is_some() {
+            return None;
+        }
         self.tokens = rest;
         Some(Place {
             range: word.start..list.end,
@@ -309,9 +318,27 @@ impl<'a> Reader<'a> {
 struct List<'a> {
     /// The kind of the widest item.
     items: Kind,
+    /// The name of the type after each item.
+    cast: Option<&'a str>,
     count: usize,
     source: &'a str,
     end: usize,
+}
+
+impl List<'_> {
+    /// The kind of the list as one constant that takes its type from the column before `IN`. `None` if that could change its meaning.
+    fn kind_after_in(&self) -> Option<Kind> {
+        match (self.items, self.cast.map(str::to_ascii_lowercase).as_deref()) {
+            (Kind::Number(Width::Int), Some("int" | "int4" | "integer"))
+            | (Kind::Number(Width::Int | Width::Bigint), None | Some("int8" | "bigint")) => {
+                Some(Kind::UntypedIntegers)
+            }
+            (Kind::String, None) => Some(Kind::UntypedStrings),
+            (Kind::String, Some("uuid")) => Some(Kind::CastUuids),
+            (Kind::String, Some("text" | "varchar")) => Some(Kind::CastTexts),
+            _ => None,
+        }
+    }
 }
 
 fn is_one_of(token: &Token<'_>, texts: &[&str]) -> bool {
