@@ -136,3 +136,36 @@ def test_a_list_of_cast_literals_keeps_its_errors(docs, column, item, last, sqls
         with pytest.raises(psycopg.Error) as raised:
             docs.execute(f"SELECT id FROM docs WHERE {column} IN ({', '.join(map(item.format, range(count)))}, {last})")
         assert raised.value.sqlstate == sqlstate
+
+
+def branches(form):
+    return " ".join(form.format(param=f"${at + 1}", at=at) for at in range(70))
+
+
+@pytest.mark.parametrize(
+    ("query", "counts"),
+    [
+        (f"WHERE id IN ({parameters(70)}) ORDER BY CASE {branches('WHEN id = {param} THEN {at}')} END", (2, 1)),
+        (f"JOIN (VALUES (0, 0) {branches(', ({param}, {at})')}) v (id, place) USING (id) ORDER BY place", (2, 1)),
+        # A custom plan has a look-up table for this form.
+        (f"WHERE id IN ({parameters(70)}) ORDER BY CASE id {branches('WHEN {param} THEN {at}')} END", (0, 3)),
+    ],
+    ids=["conditions", "values", "operand"],
+)
+def test_many_parameters_need_a_custom_plan_only_if_it_is_faster(docs, query, counts):
+    docs.execute(f"PREPARE s({', '.join(['int'] * 70)}) AS SELECT id FROM docs {query}")
+    for first in [70, 150, 300]:
+        keys = list(range(first, first - 70, -1))
+        assert run(docs, *keys) == keys
+    assert generic_and_custom(docs) == counts
+
+
+def test_an_update_of_many_rows_by_case_keeps_its_plan(docs):
+    cases = " ".join(f"WHEN id = ${at} THEN ${at + 70}" for at in range(1, 71))
+    docs.execute(f"""PREPARE s({", ".join(["int"] * 70 + ["text"] * 70)}) AS
+        UPDATE docs SET name = CASE {cases} END WHERE id IN ({parameters(70)}) RETURNING name""")
+    for first in [1, 100, 200]:
+        keys = range(first, first + 70)
+        names = [f"m{key:03}" for key in keys]
+        assert sorted(run(docs, *keys, *names)) == names
+    assert generic_and_custom(docs) == (2, 1)

@@ -8,6 +8,7 @@ mod cached_query;
 mod caller;
 mod constants;
 mod page;
+mod param_count;
 mod param_lists;
 mod statements;
 

@@ -5,6 +5,7 @@
 use super::cacheable::{Reuse, StableCall, call_index, without_stable_calls};
 use super::caller::Caller;
 use super::page::{Page, rows_for, serves};
+use super::param_count::{PARAMS_MAX, has_too_many_params};
 use super::param_lists::{ParamList, ParamLists};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
@@ -27,10 +28,6 @@ use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-/// Statements with more parameters are planned for each execution, because lists of constants are searched faster than lists of
-/// parameters. A list that has a single slot counts as one parameter.
-const PARAMS_MAX: usize = 64;
 
 /// A query keeps the plans for so many different limits.
 const PLANS_MAX: usize = 16;
@@ -342,7 +339,7 @@ async fn make(
     let (mut plan, mut lists) = (plan.clone(), ParamLists::default());
     if values.len() > PARAMS_MAX {
         plan = lists.extract(plan, values).ok()?;
-        if plan.get_parameter_names().ok()?.len() > PARAMS_MAX {
+        if has_too_many_params(&plan).ok()? {
             return None;
         }
     }
