@@ -169,3 +169,15 @@ def test_an_update_of_many_rows_by_case_keeps_its_plan(docs):
         names = [f"m{key:03}" for key in keys]
         assert sorted(run(docs, *keys, *names)) == names
     assert generic_and_custom(docs) == (2, 1)
+
+
+def test_inserts_of_any_number_of_rows_keep_their_results_and_errors(docs):
+    start = "INSERT INTO docs (id, name) VALUES "
+    for first, count in zip(range(1000, 1090, 10), [1, 2, 3] * 3, strict=True):
+        keys = range(first, first + count)
+        rows = ", ".join(f"({key}, 'm{key}')" for key in keys)
+        assert docs.execute(f"{start}{rows} RETURNING name").fetchall() == [(f"m{key}",) for key in keys]
+    assert start + "($1, $2), ($3, $4) RETURNING name" in cached_texts(docs, start)
+    for key in [2000, 2001, 2002]:
+        with pytest.raises(psycopg.errors.StringDataRightTruncation):
+            docs.execute(f"{start}({key}, '{key:021}')")

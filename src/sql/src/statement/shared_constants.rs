@@ -19,8 +19,15 @@ pub(crate) fn analyze_shared<'a>(
     shape: &mut Shape,
 ) -> Result<Option<(Lifted<'a>, Analyzed)>> {
     let varying = shape.varying(written);
-    let is_settled = shape.is_shared == Some(true) || varying.is_empty();
-    let mut shared = is_settled.then(|| with_parameters(ctx, shape.lift(written, &varying), None)).flatten();
+    let lifted = shape.lift(written, &varying);
+    if lifted.rewritten.text.len() > TEXT_BYTES_MAX {
+        shape.is_shared = Some(false);
+        return Ok(None);
+    }
+    // An inserted value names no column and decides no result type. Each number of rows is a shape, so a second analysis would be frequent.
+    let is_settled =
+        shape.is_shared == Some(true) || varying.is_empty() || shape.varies_only_in_rows(written);
+    let mut shared = is_settled.then(|| with_parameters(ctx, lifted, None)).flatten();
     if shared.is_none() {
         let Some(outputs) = written_outputs(ctx, written) else { return check_interrupts().map(|()| None) };
         shared = most_parameters(ctx, written, shape, &outputs)?;

@@ -127,6 +127,15 @@ impl Shape {
         (0..self.places.len()).filter(is_first).collect()
     }
 
+    /// Whether all constants that vary are values in the rows of an `INSERT`.
+    pub(crate) fn varies_only_in_rows(&self, written: &Written<'_>) -> bool {
+        let stays_or_is_inserted = |(at, place): (usize, &Place)| {
+            self.places[place.first_equal].role != Role::Varying
+                || written.inserted.binary_search(&at).is_ok()
+        };
+        self.places.iter().enumerate().all(stays_or_is_inserted)
+    }
+
     /// The statement with a parameter for each of these groups.
     pub(crate) fn lift<'a>(&self, written: &Written<'a>, groups: &[usize]) -> Lifted<'a> {
         let mut groups = groups.to_vec();

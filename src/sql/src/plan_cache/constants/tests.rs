@@ -125,6 +125,18 @@ fn constants_whose_values_the_planner_needs_stay() {
 }
 
 #[test]
+fn the_values_of_inserted_rows_are_told_from_other_constants() {
+    let inserted = |sql: &str| Written::read(sql).unwrap().inserted;
+    assert_eq!(
+        inserted("insert into t (a, b) values (1, 'a'::text), ((select 2), 3) returning (4)"),
+        [0, 1, 3]
+    );
+    for sql in ["insert into t select * from (values (1)) v", "insert into t (select 1)", "(values (1))"] {
+        assert!(inserted(sql).is_empty(), "{sql}");
+    }
+}
+
+#[test]
 fn other_texts_are_left_alone() {
     for sql in [
         "",

@@ -29,6 +29,8 @@ pub(crate) struct Written<'a> {
     pub(super) shape: u64,
     pub(super) places: Vec<Place<'a>>,
     pub(super) comments: Vec<Range<usize>>,
+    /// The places in the rows of `INSERT … VALUES` that are in no further parentheses, and so in no subquery, in ascending order.
+    pub(super) inserted: Vec<usize>,
 }
 
 /// The place of a constant.
@@ -60,7 +62,9 @@ impl<'a> Written<'a> {
             return None;
         }
         let mut reader = Reader { sql, tokens: Tokens::new(sql), before: Vec::new() };
-        let mut written = Written { sql, shape: 0, places: Vec::new(), comments: Vec::new() };
+        let mut written =
+            Written { sql, shape: 0, places: Vec::new(), comments: Vec::new(), inserted: Vec::new() };
+        let (mut depth, mut is_in_rows) = (0_usize, false);
         let mut shape = DefaultHasher::new();
         while let Some(token) = reader.tokens.next() {
             match token.kind {
@@ -86,9 +90,22 @@ impl<'a> Written<'a> {
                     let text = &sql[place.range.clone()];
                     let kind = if is_string(&token) { TokenKind::String } else { TokenKind::Number };
                     reader.before.push(Token { kind, text, start: place.range.start });
+                    if is_in_rows && depth == 1 {
+                        written.inserted.push(written.places.len());
+                    }
                     written.places.push(place);
                 }
                 None => {
+                    match token.text {
+                        "(" => depth += 1,
+                        ")" => depth = depth.saturating_sub(1),
+                        "," => {}
+                        _ if depth == 0 => {
+                            is_in_rows = token.is("values")
+                                && reader.before.first().is_some_and(|first| first.is("insert"));
+                        }
+                        _ => {}
+                    }
                     token.text.hash(&mut shape);
                     reader.before.push(token);
                 }
