@@ -91,7 +91,7 @@ def test_a_parameter_chooses_the_order(db: psycopg.Connection) -> None:
     for _ in range(3):
         assert db.execute("EXECUTE page('old')").fetchall() == [(1,), (2,)]
         assert db.execute("EXECUTE page('new')").fetchall() == [(5000,), (4999,)]
-    assert db.execute("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'page'").fetchone() == (0,)
+    assert db.execute("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'page'").fetchone() == (4,)
 
 
 def test_conversions_keep_their_plans(db: psycopg.Connection) -> None:

@@ -181,3 +181,15 @@ def test_inserts_of_any_number_of_rows_keep_their_results_and_errors(docs):
     for key in [2000, 2001, 2002]:
         with pytest.raises(psycopg.errors.StringDataRightTruncation):
             docs.execute(f"{start}({key}, '{key:021}')")
+
+
+@pytest.mark.parametrize("choice", ["CASE WHEN $1 = '{}' THEN id END", "CASE $1 WHEN '{}' THEN id END"])
+def test_each_chosen_order_keeps_its_plan(docs, choice):
+    keys = f"{choice.format('up')}, {choice.format('down')} DESC, name"
+    docs.execute(f"PREPARE s(text, int) AS SELECT id FROM docs WHERE id > $2 ORDER BY {keys} LIMIT 2")
+    for after in [10, 20, 30]:
+        assert run(docs, "up", after) == [after + 1, after + 2]
+        assert run(docs, "down", after) == [300, 299]
+        assert run(docs, None, after) == [100, 101]
+    # The first execution gets a custom plan. The second, third and fourth build the generic ones.
+    assert generic_and_custom(docs) == (6, 3)

@@ -6,6 +6,7 @@ mod cacheable;
 mod cached_plan;
 mod cached_query;
 mod caller;
+mod chosen_order;
 mod constants;
 mod page;
 mod param_count;

@@ -4,6 +4,7 @@
 
 use super::cacheable::{Reuse, StableCall, call_index, without_stable_calls};
 use super::caller::Caller;
+use super::chosen_order::parameters_that_choose_order;
 use super::page::{Page, rows_for, serves};
 use super::param_count::{PARAMS_MAX, has_too_many_params};
 use super::param_lists::{ParamList, ParamLists};
@@ -430,14 +431,15 @@ fn with_one_for_equal(plan: LogicalPlan, equal: &[(usize, usize)]) -> DfResult<L
 type Limits = Vec<(usize, ScalarValue)>;
 
 /// The plan with constants for the parameters that decide whether it can use an index: those in a sort key that may be an indexed
-/// expression, and the text search configurations, as in `to_tsvector($1, body)`.
+/// expression, those that choose a sort key, and the text search configurations, as in `to_tsvector($1, body)`.
 fn with_indexed_constants(
     binder: &Binder,
     plan: LogicalPlan,
     (values, types): (&[ScalarValue], &[SqlType]),
     fixed: &mut Limits,
 ) -> DfResult<LogicalPlan> {
-    let of_keys = parameters_of_indexed_keys(&plan)?;
+    let mut of_keys = parameters_of_indexed_keys(&plan)?;
+    of_keys.extend(parameters_that_choose_order(&plan)?);
     let mut fill = |expr: Expr| {
         let param = match &expr {
             Expr::Placeholder(it) if of_keys.contains(&it.id) => param_index(&it.id),
