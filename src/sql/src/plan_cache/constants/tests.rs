@@ -131,7 +131,9 @@ fn the_values_of_inserted_rows_are_told_from_other_constants() {
         inserted("insert into t (a, b) values (1, 'a'::text), ((select 2), 3) returning (4)"),
         [0, 1, 3]
     );
-    for sql in ["insert into t select * from (values (1)) v", "insert into t (select 1)", "(values (1))"] {
+    for sql in
+        ["insert into t select * from (values (1)) v", "insert into t select values, (1)", "(values (1))"]
+    {
         assert!(inserted(sql).is_empty(), "{sql}");
     }
 }

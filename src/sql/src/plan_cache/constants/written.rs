@@ -99,7 +99,7 @@ impl<'a> Written<'a> {
                     match token.text {
                         "(" => depth += 1,
                         ")" => depth = depth.saturating_sub(1),
-                        "," => {}
+                        "," if reader.follows(&[")"]) => {}
                         _ if depth == 0 => {
                             is_in_rows = token.is("values")
                                 && reader.before.first().is_some_and(|first| first.is("insert"));
