@@ -2,6 +2,7 @@
 //! parameterized statement (`constants`). An analysed query caches generic physical plans, with slots for the parameter values
 //! (`cached_plan`).
 
+mod bare_text;
 mod cacheable;
 mod cached_plan;
 mod cached_query;
@@ -13,6 +14,7 @@ mod param_count;
 mod param_lists;
 mod statements;
 
+pub(crate) use bare_text::bare_range;
 pub(crate) use cacheable::Reuse;
 pub(crate) use cached_plan::CachedPlan;
 pub(crate) use cached_query::CachedQuery;

@@ -2,7 +2,7 @@
 
 use super::finished::RequestKind;
 use super::portal::{Portal, PortalState, no_portal};
-use super::recall::SharedStatement;
+use super::recall::{SharedStatement, in_recalled};
 use super::rows::{RowSource, spread_formats};
 use super::run::{Executed, Step, tag_of};
 use super::transaction::{Block, aborted};
@@ -402,7 +402,7 @@ impl Session {
     async fn execute_prepared(
         &mut self,
         conn: &mut Connection,
-        Prepared { analyzed, shared, query, .. }: &Prepared,
+        Prepared { analyzed, shared, query, from_sql, .. }: &Prepared,
         params: &[ParamValue],
         step: &Step,
         cursor: Option<&Arc<CursorRows>>,
@@ -413,7 +413,10 @@ impl Session {
             return Ok(executed);
         }
         let executed = self.execute(conn, analyzed, params, step, cursor).await;
-        executed.map_err(|error| in_query(error, query, analyzed.parsed.offset))
+        executed.map_err(|error| match *from_sql {
+            true => in_query(error, query, analyzed.parsed.offset),
+            false => in_recalled(error, query),
+        })
     }
 
     fn set_parcel(&mut self, parcel: Option<Arc<Parcel>>) {

@@ -3,10 +3,10 @@
 use super::guard::guarded;
 use super::run::{Executed, Step};
 use super::{Session, in_query};
-use crate::plan_cache::{Lifted, Rewritten, TEXT_BYTES_MAX, Written};
+use crate::plan_cache::{Lifted, Rewritten, TEXT_BYTES_MAX, Written, bare_range};
 use crate::statement::{Analyzed, OutdatedAnalysis, analyze_shared};
 use quiver_analyzer::context::ParamValue;
-use quiver_base::Result;
+use quiver_base::{Error, Result};
 use quiver_exec::CursorRows;
 use quiver_parser::Parsed;
 use quiver_types::Clock;
@@ -37,7 +37,7 @@ impl Session {
     /// Caches an analysed statement if it is cacheable and its text is short enough.
     pub(super) fn remember(&mut self, text: &str, types: &[u64], analyzed: &Analyzed) {
         if text.len() <= TEXT_BYTES_MAX && analyzed.is_cacheable() {
-            self.statements.known.lock().put((text.to_owned(), types.to_vec()), analyzed.clone());
+            self.statements.known.lock().put(key_of(text, types), analyzed.clone());
         }
     }
 
@@ -54,7 +54,7 @@ impl Session {
         {
             return Ok(None);
         }
-        let key = (text.to_owned(), types.to_vec());
+        let key = key_of(text, types);
         let known = self.statements.known.lock().find(&key);
         let Some(analyzed) = known else { return Ok(None) };
         self.ensure_transaction()?;
@@ -126,7 +126,7 @@ impl Session {
             Ok(executed) => Ok(Some(executed)),
             Err(error) if OutdatedAnalysis::is_cause_of(&error) => Ok(None),
             Err(error) => {
-                let error = in_query(error, &rewritten.text, analyzed.parsed.offset);
+                let error = in_recalled(error, &rewritten.text);
                 let Some(position) = error.position() else { return Err(error) };
                 Err(error.with_position(rewritten.position_in(query, position)))
             }
@@ -157,8 +157,18 @@ impl Session {
         let mut known = self.statements.known.lock();
         known.shapes.put(written, shape);
         if let Some((lifted, analyzed)) = &shared {
-            known.put((lifted.rewritten.text.clone(), lifted.kinds()), analyzed.clone());
+            known.put(key_of(&lifted.rewritten.text, &lifted.kinds()), analyzed.clone());
         }
         Ok(shared)
     }
+}
+
+fn key_of(text: &str, types: &[u64]) -> (String, Vec<u64>) {
+    (text[bare_range(text)].to_owned(), types.to_vec())
+}
+
+/// Makes an error's position count from the start of a query string with one statement. The offset in a cached analysis does not
+/// serve, because other comments may have preceded the statement then.
+pub(super) fn in_recalled(error: Error, query: &str) -> Error {
+    in_query(error, query, bare_range(query).start)
 }

@@ -1,6 +1,7 @@
 //! The simple query protocol: runs a string of statements, in one implicit transaction unless BEGIN opens a block.
 
 use super::finished::RequestKind;
+use super::recall::in_recalled;
 use super::run::Step;
 use super::transaction::Block;
 use super::{Flow, Session, in_query};
@@ -58,7 +59,7 @@ impl Session {
         let alone = Step { last: true, alone: true, query: query.into() };
         if let Some(analyzed) = self.recall(conn, query, &[]).await? {
             let run = Box::pin(self.run_analyzed(conn, &analyzed, &alone)).await;
-            return run.map_err(|error| in_query(error, query, analyzed.parsed.offset));
+            return run.map_err(|error| in_recalled(error, query));
         }
         if self.run_lifted(conn, query, &alone).await? {
             return Ok(());
