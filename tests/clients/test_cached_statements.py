@@ -56,3 +56,13 @@ def test_the_position_of_an_error_counts_the_comment_of_its_own_request(db):
         int(failed.error_field(psycopg.pq.DiagnosticField.STATEMENT_POSITION))
         == query.index("n FROM") + 1
     )
+
+
+def test_a_rotation_of_many_statements_keeps_their_plans(db):
+    for n in range(1, 4):
+        for name in range(80):
+            assert db.execute(
+                f"SELECT n AS a{name} FROM cached WHERE id = %s", [n]
+            ).fetchall() == [(n,)]
+    # The first 16 were evicted in the first round, and the cache grew for them in the second.
+    assert_counts(db, "SELECT n AS a%", [(1, 1)] * 16 + [(2, 1)] * 64)

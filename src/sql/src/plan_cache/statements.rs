@@ -1,14 +1,29 @@
 //! Caches a session's recently analysed statements by text, because drivers often repeat a statement without preparing it. A
 //! statement is cached only if its meaning is the same in every execution, and only while that holds.
+//!
+//! The cache grows beyond its base size only for statements that return after they were evicted, so those that never repeat do not
+//! use up the allowance that all sessions share.
 
 use super::Shapes;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
+use quiver_base::{MemoryBudget, Reservation};
 use quiver_parser::{Parsed, Statement};
 use std::collections::VecDeque;
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
+/// Every session may cache this many statements, whatever the others have taken.
+const STATEMENTS_BASE: usize = 64;
 /// The maximum number of cached statements.
-const STATEMENTS_MAX: usize = 64;
+const STATEMENTS_MAX: usize = 1024;
+/// The maximum number of evicted statements whose return is noticed.
+const EVICTED_MAX: usize = 2 * STATEMENTS_MAX;
+/// The allowance for the statements beyond the base size is the memory limit divided by this number.
+const ALLOWANCE_DIVISOR: usize = 16;
+/// The estimated memory of a statement with one generic plan is a fixed part and a part for each byte of its text. The resident memory
+/// of a server grows by 65 KB for a look-up, by 88 KB for a short join, and by 410 KB for a join of 940 bytes with 60 expressions.
+const STATEMENT_BYTES: usize = 64 << 10;
+const BYTES_PER_TEXT_BYTE: usize = 384;
 /// The maximum length of a cached statement, in bytes.
 pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
 
@@ -16,12 +31,23 @@ pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
 const PARSED_MAX: usize = 16;
 const PARSED_BYTES_MAX: usize = 1024;
 
-/// The cached statements, keyed by text and by the parameter types that the client declared.
+/// The text of a statement, and the parameter types that the client declared.
+type Key = (String, Vec<u64>);
+
+/// Creates the allowance that the caches of all sessions share. It is separate from the server's budget, because only its own session
+/// can evict a statement, and a cache must not make a query fail.
+pub(crate) fn statement_allowance(memory: &MemoryBudget) -> Arc<MemoryBudget> {
+    MemoryBudget::new(memory.limit_bytes() / ALLOWANCE_DIVISOR)
+}
+
+/// The cached statements.
 #[derive(Debug)]
 pub(crate) struct KnownStatements<T> {
     /// The parse results of recent short texts, such as a repeated COPY, BEGIN or COMMIT. They depend only on the text.
     parsed: VecDeque<(String, Vec<Arc<Parsed>>)>,
-    entries: HashMap<(String, Vec<u64>), Entry<T>>,
+    entries: HashMap<Key, Entry<T>>,
+    /// The hashes of the keys that were evicted.
+    evicted: HashSet<u64>,
     uses: u64,
     /// Which constants of the session's statements vary.
     pub(crate) shapes: Shapes,
@@ -31,6 +57,8 @@ pub(crate) struct KnownStatements<T> {
 struct Entry<T> {
     analyzed: T,
     used: u64,
+    /// The entry's part of the allowance. `None` if it counts towards the base size.
+    memory: Option<Reservation>,
 }
 
 impl<T> Default for KnownStatements<T> {
@@ -38,6 +66,7 @@ impl<T> Default for KnownStatements<T> {
         KnownStatements {
             parsed: VecDeque::new(),
             entries: HashMap::new(),
+            evicted: HashSet::new(),
             uses: 0,
             shapes: Shapes::default(),
         }
@@ -65,7 +94,7 @@ impl<T: Clone> KnownStatements<T> {
         }
     }
 
-    pub(crate) fn find(&mut self, key: &(String, Vec<u64>)) -> Option<T> {
+    pub(crate) fn find(&mut self, key: &Key) -> Option<T> {
         self.uses += 1;
         let entry = self.entries.get_mut(key)?;
         entry.used = self.uses;
@@ -76,19 +105,92 @@ impl<T: Clone> KnownStatements<T> {
         self.entries.is_empty()
     }
 
-    pub(crate) fn remove(&mut self, key: &(String, Vec<u64>)) {
+    pub(crate) fn remove(&mut self, key: &Key) {
         self.entries.remove(key);
     }
 
-    pub(crate) fn put(&mut self, key: (String, Vec<u64>), analyzed: T) {
+    pub(crate) fn put(&mut self, key: Key, analyzed: T, allowance: &Arc<MemoryBudget>) {
         self.uses += 1;
-        let entry = Entry { analyzed, used: self.uses };
-        self.entries.insert(key, entry);
-        if self.entries.len() > STATEMENTS_MAX {
-            let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.used);
-            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
-                self.entries.remove(&oldest);
+        self.entries.remove(&key);
+        let has_returned = self.evicted.contains(&self.entries.hasher().hash_one(&key));
+        let bytes = STATEMENT_BYTES + key.0.len() * BYTES_PER_TEXT_BYTE;
+        let mut has_evicted = false;
+        let memory = loop {
+            if self.all().filter(|entry| entry.memory.is_none()).count() < STATEMENTS_BASE {
+                break None;
+            }
+            if (has_returned || has_evicted)
+                && self.all().count() < STATEMENTS_MAX
+                && let Ok(memory) = allowance.try_reserve("a cached statement", bytes)
+            {
+                break Some(memory);
+            }
+            self.evict();
+            has_evicted = true;
+        };
+        // A cycle that is longer than the cache would evict each statement just before it is needed, so most of those that return
+        // to a full cache are the next to go.
+        let used = if has_returned && has_evicted && !is_favoured(self.uses) { 0 } else { self.uses };
+        self.entries.insert(key, Entry { analyzed, used, memory });
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Entry<T>> {
+        self.entries.values()
+    }
+
+    /// Drops the least recently used entry.
+    fn evict(&mut self) {
+        let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.used);
+        let Some(key) = oldest.map(|(key, _)| key.clone()) else { return };
+        self.entries.remove(&key);
+        if self.evicted.len() >= EVICTED_MAX {
+            self.evicted.clear();
+        }
+        self.evicted.insert(self.entries.hasher().hash_one(&key));
+    }
+}
+
+/// Selects one of eight numbers. Multiples of the golden ratio have no period that could coincide with that of a workload.
+fn is_favoured(number: u64) -> bool {
+    number.wrapping_mul(0x9E37_79B9_7F4A_7C15) < u64::MAX / 8
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many of these statements are not found.
+    fn misses(
+        known: &mut KnownStatements<usize>,
+        allowance: &Arc<MemoryBudget>,
+        numbers: impl Iterator<Item = usize>,
+    ) -> usize {
+        let mut misses = 0;
+        for number in numbers {
+            let key = (number.to_string(), Vec::new());
+            if known.find(&key).is_none() {
+                known.put(key, number, allowance);
+                misses += 1;
             }
         }
+        misses
+    }
+
+    #[test]
+    fn the_cache_grows_only_for_statements_that_return() {
+        let (mut known, allowance) = (KnownStatements::default(), MemoryBudget::unlimited());
+        assert_eq!(misses(&mut known, &allowance, 0..400), 400);
+        assert_eq!((known.iter().count(), allowance.used_bytes()), (STATEMENTS_BASE, 0));
+        assert_eq!(misses(&mut known, &allowance, 0..400), 400 - STATEMENTS_BASE);
+        assert_eq!(misses(&mut known, &allowance, 0..400), 0);
+        drop(known);
+        assert_eq!(allowance.used_bytes(), 0);
+    }
+
+    #[test]
+    fn a_cycle_that_exceeds_the_allowance_mostly_hits() {
+        let (mut known, allowance) = (KnownStatements::default(), MemoryBudget::new(17 * STATEMENT_BYTES));
+        assert!(misses(&mut known, &allowance, (0..5000).map(|run| run % 100)) < 1750);
+        assert_eq!(known.iter().count(), STATEMENTS_BASE + 16);
     }
 }

@@ -37,7 +37,8 @@ impl Session {
     /// Caches an analysed statement if it is cacheable and its text is short enough.
     pub(super) fn remember(&mut self, text: &str, types: &[u64], analyzed: &Analyzed) {
         if text.len() <= TEXT_BYTES_MAX && analyzed.is_cacheable() {
-            self.statements.known.lock().put(key_of(text, types), analyzed.clone());
+            let allowance = &self.shared.statement_allowance;
+            self.statements.known.lock().put(key_of(text, types), analyzed.clone(), allowance);
         }
     }
 
@@ -157,7 +158,8 @@ impl Session {
         let mut known = self.statements.known.lock();
         known.shapes.put(written, shape);
         if let Some((lifted, analyzed)) = &shared {
-            known.put(key_of(&lifted.rewritten.text, &lifted.kinds()), analyzed.clone());
+            let key = key_of(&lifted.rewritten.text, &lifted.kinds());
+            known.put(key, analyzed.clone(), &self.shared.statement_allowance);
         }
         Ok(shared)
     }
