@@ -66,3 +66,61 @@ def test_a_rotation_of_many_statements_keeps_their_plans(db):
             ).fetchall() == [(n,)]
     # The first 16 were evicted in the first round, and the cache grew for them in the second.
     assert_counts(db, "SELECT n AS a%", [(1, 1)] * 16 + [(2, 1)] * 64)
+
+
+@pytest.mark.parametrize("prepare", [False, True])
+def test_each_search_path_keeps_its_plan_until_its_table_changes(db, prepare):
+    db.prepare_threshold = 100
+    db.execute(
+        "CREATE SCHEMA tenant; CREATE TABLE tenant.cached AS SELECT id, -n AS n FROM cached"
+    )
+    try:
+        for n in range(1, 5):
+            for path, sign in [("tenant", -1), ("public", 1)]:
+                db.execute(f"SET search_path = {path}")
+                assert db.execute(LOOKUP, [n], prepare=prepare).fetchall() == [
+                    (sign * n,)
+                ]
+        assert_counts(db, "SELECT n FROM cached%", [(3, 1)] * (1 if prepare else 2))
+        db.execute("ALTER TABLE tenant.cached RENAME n TO m; SET search_path = tenant")
+        with pytest.raises(psycopg.errors.UndefinedColumn):
+            db.execute(LOOKUP, [1], prepare=prepare)
+    finally:
+        db.execute("RESET search_path; DROP SCHEMA tenant CASCADE")
+
+
+@pytest.mark.parametrize("prepare", [False, True])
+def test_each_role_keeps_a_plan_with_its_own_policies_and_privileges(db, prepare):
+    db.prepare_threshold = 100
+    query = "SELECT max(n) FROM cached WHERE id > %s"
+    db.execute("""CREATE ROLE few; CREATE ROLE many; GRANT SELECT ON cached TO few, many;
+        ALTER TABLE cached ENABLE ROW LEVEL SECURITY;
+        CREATE POLICY few ON cached TO few USING (n <= 5); CREATE POLICY many ON cached TO many USING (n <= 15)""")
+    try:
+        for _ in range(4):
+            for role, most in [("few", 5), ("many", 15), ("NONE", 20)]:
+                db.execute(f"SET ROLE {role}")
+                assert db.execute(query, [0], prepare=prepare).fetchall() == [(most,)]
+        assert_counts(db, "SELECT max(n)%", [(3, 1)] * (1 if prepare else 3))
+        db.execute("GRANT many TO few; SET ROLE few")
+        assert db.execute(query, [0], prepare=prepare).fetchall() == [(15,)]
+        db.execute("RESET ROLE; REVOKE SELECT ON cached FROM many; SET ROLE many")
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            db.execute(query, [0], prepare=prepare)
+    finally:
+        db.execute("RESET ROLE; DROP OWNED BY few, many; DROP ROLE few, many")
+
+
+@pytest.mark.parametrize("prepare", [False, True])
+def test_each_time_zone_keeps_its_plan(db, prepare):
+    db.prepare_threshold = 100
+    query = "SELECT timestamptz '2024-07-01 12:00'::text FROM cached WHERE id = %s"
+    # A prepared statement keeps the value that its literal had at first.
+    in_tokyo = "21:00:00+09" if prepare else "12:00:00+09"
+    for _ in range(4):
+        for zone, time in [("UTC", "12:00:00+00"), ("Asia/Tokyo", in_tokyo)]:
+            db.execute(f"SET TIME ZONE '{zone}'")
+            assert db.execute(query, [1], prepare=prepare).fetchall() == [
+                (f"2024-07-01 {time}",)
+            ]
+    assert_counts(db, "SELECT timestamptz%", [(3, 1)] * (1 if prepare else 2))

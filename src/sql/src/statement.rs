@@ -5,6 +5,7 @@ mod batches;
 mod bound;
 mod calls;
 mod copy_returning;
+mod current_plan;
 mod cursor_places;
 mod error_details;
 mod explain;
@@ -41,7 +42,7 @@ use quiver_backends::PlanCounts;
 use quiver_base::TableLock;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{Database, Table, enum_within};
-use quiver_exec::Rows;
+use quiver_exec::{RecentPlans, Rows};
 use quiver_parser::{Parsed, Statement, writes};
 use quiver_pg_catalog::dependencies::{relation_within, type_of_routine};
 use quiver_settings::StyleMark;
@@ -54,6 +55,9 @@ use std::sync::{Arc, OnceLock};
 
 /// The memory charged per byte of a statement's text while it is parsed, bound and planned.
 pub(crate) const TEXT_COPIES: usize = 24;
+
+/// A prepared statement keeps the plans for so many other search paths, sets of policies or time zones.
+const EARLIER_PLANS_MAX: usize = 8;
 
 /// A statement whose names and types are known. Kept by prepared statements; holds no snapshot.
 #[derive(Clone, Debug)]
@@ -70,6 +74,8 @@ pub(crate) struct Analyzed {
     is_auto_parameterized: bool,
     /// The plan and its dependencies. It is reused until they change, and then rebuilt.
     plan: Arc<Mutex<Option<Arc<Plan>>>>,
+    /// The plans that `plan` has held, which may become current again. Only statements that share `plan` share these.
+    earlier: Arc<Mutex<RecentPlans<Arc<Plan>, EARLIER_PLANS_MAX>>>,
 }
 
 impl Analyzed {
@@ -80,7 +86,15 @@ impl Analyzed {
         plan: Option<Plan>,
     ) -> Analyzed {
         let plan = Arc::new(Mutex::new(plan.map(Arc::new)));
-        Analyzed { parsed, params, columns, is_told: true, is_auto_parameterized: false, plan }
+        Analyzed {
+            parsed,
+            params,
+            columns,
+            is_told: true,
+            is_auto_parameterized: false,
+            plan,
+            earlier: Arc::default(),
+        }
     }
 
     /// Makes the statement fail with [`OutdatedAnalysis`] where it would be analysed again.
@@ -97,13 +111,13 @@ impl Analyzed {
     /// clients that were told the columns.
     pub(crate) fn not_yet_described(self) -> Analyzed {
         let plan = Arc::new(Mutex::new(self.plan.lock().clone()));
-        Analyzed { is_told: false, plan, ..self }
+        Analyzed { is_told: false, plan, earlier: Arc::default(), ..self }
     }
 
     /// The statement for one execution in which some arrays have more dimensions than the types of their parameters. Such a parameter
     /// has become a [`SqlType::MultiArray`] in `params`, and so may the columns that show it.
     pub(crate) fn with_parameter_types(&self, params: Vec<SqlType>) -> Analyzed {
-        Analyzed { params, is_told: false, plan: Arc::default(), ..self.clone() }
+        Analyzed { params, is_told: false, plan: Arc::default(), earlier: Arc::default(), ..self.clone() }
     }
 
     /// Whether the statement has a plan and means the same at any time, as long as the catalog and settings do not change.
@@ -141,6 +155,11 @@ impl Analyzed {
         self.plan.lock().as_ref().is_some_and(|plan| plan.is_current(ctx) && !plan.has_older_literals)
     }
 
+    /// Whether no change of the role or the settings would make the analysis current.
+    pub(crate) fn is_outdated(&self, ctx: &StatementContext<'_>) -> bool {
+        self.plan.lock().as_ref().is_none_or(|plan| plan.has_older_literals || plan.is_outdated(ctx))
+    }
+
     /// A copy of the statement whose parameters have the current labels and attributes of their types; `None` if nothing has changed.
     pub(crate) fn renewed(&self, database: &Database) -> Option<Analyzed> {
         let renewed = |ty: &SqlType| match relation_within(database, ty) {
@@ -149,7 +168,12 @@ impl Analyzed {
         };
         self.params.iter().find_map(renewed)?;
         let params = self.params.iter().map(|ty| renewed(ty).unwrap_or_else(|| ty.clone()));
-        Some(Analyzed { params: params.collect(), plan: Arc::default(), ..self.clone() })
+        Some(Analyzed {
+            params: params.collect(),
+            plan: Arc::default(),
+            earlier: Arc::default(),
+            ..self.clone()
+        })
     }
 
     /// Whether both share the same plan.
@@ -163,34 +187,6 @@ impl Analyzed {
         let steps = whole.settings_first.found();
         let plan = steps.as_ref().map_or(&*whole, |steps| &steps.rest);
         plan.bound.cached_plan().map(|it| it.counts()).unwrap_or_default()
-    }
-
-    /// Returns a plan for the current catalog and settings. Fails with 0A000 if its columns differ from those described to the
-    /// client.
-    fn current_plan(&self, ctx: &StatementContext<'_>, statement: &ast::Statement) -> Result<Arc<Plan>> {
-        if let Some(plan) = self.plan.lock().as_ref()
-            && plan.is_current(ctx)
-        {
-            return Ok(plan.clone());
-        }
-        if self.is_auto_parameterized {
-            return Err(OutdatedAnalysis.into());
-        }
-        let declared: Vec<_> = self.params.iter().cloned().map(Some).collect();
-        // As in PostgreSQL, literals keep their values until a change of the catalog or of search_path has the statement read again.
-        let holds = |plan: &&Arc<Plan>| plan.has_same_names(ctx);
-        let literals = self.plan.lock().as_ref().filter(holds).map(|plan| plan.literals);
-        let (bound, _, reads) = bind_reading(ctx, statement, &declared, literals)?;
-        if self.is_told
-            && !same_columns(columns(&bound).as_deref(), self.columns.as_deref(), is_same_to_client)
-        {
-            return Err(changed_result());
-        }
-        let plan = Plan::new(ctx, bound, reads);
-        let (has_older_literals, literals) = (literals.is_some(), literals.unwrap_or(plan.literals));
-        let plan = Arc::new(Plan { literals, has_older_literals, ..plan });
-        *self.plan.lock() = Some(plan.clone());
-        Ok(plan)
     }
 }
 
@@ -206,6 +202,8 @@ struct Plan {
     style: StyleMark,
     /// The settings with which its literals were parsed.
     literals: InputStyle,
+    /// The version of those settings.
+    literals_version: u64,
     /// Whether the literals were parsed with older settings than `style`. A new statement with the same text cannot share the
     /// plan then.
     has_older_literals: bool,
@@ -232,6 +230,7 @@ impl Plan {
             search_path: ctx.settings.search_path(),
             style: ctx.settings.style_mark(),
             literals: ctx.settings.input_style(ctx.session.transaction_start_us()),
+            literals_version: ctx.settings.version(),
             has_older_literals: false,
             bound,
             expression: OnceLock::new(),

@@ -16,6 +16,8 @@ use std::sync::Arc;
 const STATEMENTS_BASE: usize = 64;
 /// The maximum number of cached statements.
 const STATEMENTS_MAX: usize = 1024;
+/// The maximum number of analyses of one text, all of which a look-up may have to test. Each counts as a statement.
+const ANALYSES_MAX: usize = 128;
 /// The maximum number of evicted statements whose return is noticed.
 const EVICTED_MAX: usize = 2 * STATEMENTS_MAX;
 /// The allowance for the statements beyond the base size is the memory limit divided by this number.
@@ -45,7 +47,9 @@ pub(crate) fn statement_allowance(memory: &MemoryBudget) -> Arc<MemoryBudget> {
 pub(crate) struct KnownStatements<T> {
     /// The parse results of recent short texts, such as a repeated COPY, BEGIN or COMMIT. They depend only on the text.
     parsed: VecDeque<(String, Vec<Arc<Parsed>>)>,
-    entries: HashMap<Key, Entry<T>>,
+    /// A text has an analysis for each search path, set of policies or time zone under which it runs. The one that was last found
+    /// comes first, and no list is empty.
+    entries: HashMap<Key, Vec<Entry<T>>>,
     /// The hashes of the keys that were evicted.
     evicted: HashSet<u64>,
     uses: u64,
@@ -76,7 +80,9 @@ impl<T> Default for KnownStatements<T> {
 impl<T: Clone> KnownStatements<T> {
     /// Iterates over the cached texts and their analyses.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
-        self.entries.iter().map(|((text, _), entry)| (text.as_str(), &entry.analyzed))
+        self.entries
+            .iter()
+            .flat_map(|((text, _), list)| list.iter().map(move |entry| (text.as_str(), &entry.analyzed)))
     }
 
     pub(crate) fn parsed(&mut self, text: &str) -> Option<Vec<Arc<Parsed>>> {
@@ -94,9 +100,29 @@ impl<T: Clone> KnownStatements<T> {
         }
     }
 
-    pub(crate) fn find(&mut self, key: &Key) -> Option<T> {
+    pub(crate) fn has(&self, key: &Key) -> bool {
+        self.entries.contains_key(key)
+    }
+
+    /// Finds the analysis that is current. Unless that is the one that was last found, those that are outdated for good are dropped.
+    pub(crate) fn find(
+        &mut self,
+        key: &Key,
+        is_current: impl Fn(&T) -> bool,
+        is_outdated: impl Fn(&T) -> bool,
+    ) -> Option<T> {
         self.uses += 1;
-        let entry = self.entries.get_mut(key)?;
+        let list = self.entries.get_mut(key)?;
+        if !is_current(&list.first()?.analyzed) {
+            list.retain(|entry| !is_outdated(&entry.analyzed));
+            if list.is_empty() {
+                self.entries.remove(key);
+                return None;
+            }
+            let place = list.iter().position(|entry| is_current(&entry.analyzed))?;
+            list[..=place].rotate_right(1);
+        }
+        let entry = list.first_mut()?;
         entry.used = self.uses;
         Some(entry.analyzed.clone())
     }
@@ -105,13 +131,12 @@ impl<T: Clone> KnownStatements<T> {
         self.entries.is_empty()
     }
 
-    pub(crate) fn remove(&mut self, key: &Key) {
-        self.entries.remove(key);
-    }
-
+    /// Adds an analysis that [`Self::find`] has not found.
     pub(crate) fn put(&mut self, key: Key, analyzed: T, allowance: &Arc<MemoryBudget>) {
         self.uses += 1;
-        self.entries.remove(&key);
+        if let Some(list) = self.entries.get_mut(&key) {
+            list.truncate(ANALYSES_MAX - 1);
+        }
         let has_returned = self.evicted.contains(&self.entries.hasher().hash_one(&key));
         let bytes = STATEMENT_BYTES + key.0.len() * BYTES_PER_TEXT_BYTE;
         let mut has_evicted = false;
@@ -131,18 +156,28 @@ impl<T: Clone> KnownStatements<T> {
         // A cycle that is longer than the cache would evict each statement just before it is needed, so most of those that return
         // to a full cache are the next to go.
         let used = if has_returned && has_evicted && !is_favoured(self.uses) { 0 } else { self.uses };
-        self.entries.insert(key, Entry { analyzed, used, memory });
+        let list = self.entries.entry(key).or_default();
+        // In a full list, too, the last place is the next to go.
+        let place = if list.len() + 1 < ANALYSES_MAX || is_favoured(self.uses) { 0 } else { list.len() };
+        list.insert(place, Entry { analyzed, used, memory });
     }
 
     fn all(&self) -> impl Iterator<Item = &Entry<T>> {
-        self.entries.values()
+        self.entries.values().flatten()
     }
 
     /// Drops the least recently used entry.
     fn evict(&mut self) {
-        let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.used);
-        let Some(key) = oldest.map(|(key, _)| key.clone()) else { return };
-        self.entries.remove(&key);
+        let uses = self.entries.iter().flat_map(|(key, list)| {
+            list.iter().enumerate().map(move |(place, entry)| (entry.used, key, place))
+        });
+        let Some((_, key, place)) = uses.min_by_key(|(used, ..)| *used) else { return };
+        let key = key.clone();
+        if let Some(list) = self.entries.get_mut(&key).filter(|list| list.len() > 1) {
+            list.remove(place);
+        } else {
+            self.entries.remove(&key);
+        }
         if self.evicted.len() >= EVICTED_MAX {
             self.evicted.clear();
         }
@@ -168,7 +203,7 @@ mod tests {
         let mut misses = 0;
         for number in numbers {
             let key = (number.to_string(), Vec::new());
-            if known.find(&key).is_none() {
+            if known.find(&key, |_| true, |_| false).is_none() {
                 known.put(key, number, allowance);
                 misses += 1;
             }
@@ -185,6 +220,17 @@ mod tests {
         assert_eq!(misses(&mut known, &allowance, 0..400), 0);
         drop(known);
         assert_eq!(allowance.used_bytes(), 0);
+    }
+
+    #[test]
+    fn a_text_keeps_a_bounded_number_of_analyses_until_they_are_outdated() {
+        let (mut known, allowance) = (KnownStatements::<usize>::default(), MemoryBudget::unlimited());
+        let key: Key = (String::new(), Vec::new());
+        (0..200).for_each(|number| known.put(key.clone(), number, &allowance));
+        assert_eq!(known.iter().count(), ANALYSES_MAX);
+        assert_eq!(known.find(&key, |it| *it == 100, |_| false), Some(100));
+        assert_eq!(known.find(&key, |_| false, |_| true), None);
+        assert!(known.is_empty());
     }
 
     #[test]

@@ -36,13 +36,13 @@ impl Session {
 
     /// Caches an analysed statement if it is cacheable and its text is short enough.
     pub(super) fn remember(&mut self, text: &str, types: &[u64], analyzed: &Analyzed) {
-        if text.len() <= TEXT_BYTES_MAX && analyzed.is_cacheable() {
+        if text.len() <= TEXT_BYTES_MAX && self.settings.caches_plans() && analyzed.is_cacheable() {
             let allowance = &self.shared.statement_allowance;
             self.statements.known.lock().put(key_of(text, types), analyzed.clone(), allowance);
         }
     }
 
-    /// Returns a statement's cached analysis if that is still valid. In that case the statement has been started.
+    /// Returns the cached analysis of a statement that is valid now, if there is one. In that case the statement has been started.
     pub(super) async fn recall(
         &mut self,
         conn: &mut Connection,
@@ -56,22 +56,20 @@ impl Session {
             return Ok(None);
         }
         let key = key_of(text, types);
-        let known = self.statements.known.lock().find(&key);
-        let Some(analyzed) = known else { return Ok(None) };
+        if !self.statements.known.lock().has(&key) {
+            return Ok(None);
+        }
         self.ensure_transaction()?;
         let watch = self.watch();
-        let info = self.info.clone();
+        let (info, statements) = (self.info.clone(), self.statements.clone());
         let mut ctx = self.context(&watch, true)?;
         let current = async {
             ctx.begin_statement().await?;
-            Ok(analyzed.is_current(&ctx))
+            let found =
+                statements.known.lock().find(&key, |it| it.is_current(&ctx), |it| it.is_outdated(&ctx));
+            Ok(found)
         };
-        let current = guarded(&mut conn.input, &info, &watch, Box::pin(current)).await?;
-        if !current {
-            self.statements.known.lock().remove(&key);
-            return Ok(None);
-        }
-        Ok(Some(analyzed))
+        guarded(&mut conn.input, &info, &watch, Box::pin(current)).await
     }
 
     /// Runs a statement with its constants as parameters. `false`, and nothing has been sent, if it has to run as it is written.

@@ -61,15 +61,27 @@ impl Plan {
         if (known.definitions, known.role) == (definitions, role) {
             return true;
         }
-        let holds = self.bound.reuse() == Reuse::UntilItsObjectsChange
-            && self.reads.hold(&self.database, &ctx.txn.database())
-            && self.reads.requirements.suit(&ctx.txn.access(role));
+        let holds = self.has_same_objects(ctx) && self.reads.requirements.suit(&ctx.txn.access(role));
         if holds {
             // No version of the settings has been compared with this role yet.
             let memory = known.memory.clone();
             *known = Validity { definitions, settings_version: u64::MAX, role, is_authorized: false, memory };
         }
         holds
+    }
+
+    /// Whether the plan is of no use under any role and any settings, because the catalog or the session's budget has changed.
+    pub(super) fn is_outdated(&self, ctx: &StatementContext<'_>) -> bool {
+        let known = self.validity.lock();
+        !Arc::ptr_eq(&known.memory, ctx.memory)
+            || self.reads.has_snapshot()
+            || known.definitions != ctx.txn.catalog().definitions && !self.has_same_objects(ctx)
+    }
+
+    /// Whether the plan depends only on the objects that it has looked up, and these are unchanged.
+    fn has_same_objects(&self, ctx: &StatementContext<'_>) -> bool {
+        self.bound.reuse() == Reuse::UntilItsObjectsChange
+            && self.reads.hold(&self.database, &ctx.txn.database())
     }
 
     /// Schemas that do not exist are ignored, because the default path has one with the name of the current role.
