@@ -193,3 +193,12 @@ def test_each_chosen_order_keeps_its_plan(docs, choice):
         assert run(docs, None, after) == [100, 101]
     # The first execution gets a custom plan. The second, third and fourth build the generic ones.
     assert generic_and_custom(docs) == (6, 3)
+
+
+@pytest.mark.parametrize("kind", ["vector", "halfvec"])
+def test_a_long_vector_gets_a_generic_plan_at_once(docs, kind):
+    docs.execute(f"""CREATE TEMP TABLE wide AS SELECT id, array_fill(id, ARRAY[600])::{kind}(600) AS v FROM docs;
+        PREPARE s({kind}) AS SELECT id FROM wide ORDER BY v <-> $1 LIMIT 2""")
+    assert run(docs, [7.25] * 600) == [7, 8]
+    assert generic_and_custom(docs) == (1, 0)
+    docs.execute("DROP TABLE wide")

@@ -38,6 +38,8 @@ type Plans = RecentPlans<Box<Kept>, PLANS_MAX>;
 /// An array of this size gets a generic plan at its first execution, because DataFusion prints the constants of a custom plan
 /// whenever it names a column.
 const LONG_ARRAY_BYTES: usize = 8 << 10;
+/// The same for a vector. Its floats are slower to print, and a custom plan makes no use of them.
+const LONG_VECTOR_BYTES: usize = 1 << 10;
 
 /// The cached plans of a query.
 #[derive(Debug, Default)]
@@ -184,8 +186,10 @@ impl CachedPlan {
         values: &[ScalarValue],
         types: &[SqlType],
     ) -> bool {
-        let is_long =
-            |(value, ty): (&ScalarValue, &SqlType)| ty.is_array() && value.size() >= LONG_ARRAY_BYTES;
+        let is_long = |(value, ty): (&ScalarValue, &SqlType)| match ty {
+            SqlType::Vector(_) | SqlType::Halfvec(_) => value.size() >= LONG_VECTOR_BYTES,
+            _ => ty.is_array() && value.size() >= LONG_ARRAY_BYTES,
+        };
         let mut state = self.take();
         if matches!(state, State::New) && values.iter().zip(types).any(is_long) {
             state = self.take();
