@@ -5,8 +5,10 @@ use super::{Lifted, Written};
 use hashbrown::HashMap;
 use std::hash::BuildHasher;
 
-/// How many shapes a session or a routine remembers.
-const SHAPES_MAX: usize = 256;
+/// How many shapes a session or a routine remembers. After an eviction, they still outnumber the statements that a session can cache.
+const SHAPES_MAX: usize = 2048;
+/// The limit for the constants of all shapes together, which then take 3 MB.
+const PLACES_MAX: usize = 128 << 10;
 /// A constant of this length is data, such as a vector or a document, and is taken to vary from the start.
 const DATA_BYTES_MIN: usize = 200;
 
@@ -14,6 +16,8 @@ const DATA_BYTES_MIN: usize = 200;
 #[derive(Debug, Default)]
 pub(crate) struct Shapes {
     shapes: HashMap<u64, Shape>,
+    /// The number of places in all shapes.
+    places: usize,
     uses: u64,
 }
 
@@ -68,15 +72,21 @@ impl Shapes {
 
     /// Removes the shape of a statement, for its analysis.
     pub(crate) fn take(&mut self, written: &Written<'_>) -> Option<Shape> {
-        self.shapes.remove(&written.shape)
+        let shape = self.shapes.remove(&written.shape)?;
+        self.places -= shape.places.len();
+        Some(shape)
     }
 
+    /// Adds a shape. A full set drops its least recently used quarter, so that few statements pay for a pass over it.
     pub(crate) fn put(&mut self, written: &Written<'_>, shape: Shape) {
-        if self.shapes.len() >= SHAPES_MAX {
+        self.take(written);
+        while self.shapes.len() >= SHAPES_MAX || self.places > PLACES_MAX {
             let mut uses: Vec<u64> = self.shapes.values().map(|shape| shape.used).collect();
-            let (_, &mut recent, _) = uses.select_nth_unstable(SHAPES_MAX / 4);
-            self.shapes.retain(|_, shape| shape.used >= recent);
+            let (_, &mut old, _) = uses.select_nth_unstable(self.shapes.len() / 4);
+            self.shapes.retain(|_, shape| shape.used > old);
+            self.places = self.shapes.values().map(|shape| shape.places.len()).sum();
         }
+        self.places += shape.places.len();
         self.shapes.insert(written.shape, shape);
     }
 }

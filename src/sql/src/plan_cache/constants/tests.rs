@@ -24,6 +24,22 @@ fn learnt(statements: &[&str]) -> Vec<Option<String>> {
 }
 
 #[test]
+fn a_rotation_keeps_its_shapes_unless_they_have_too_many_constants() {
+    let lifted_in_second_round = |constants: usize| {
+        let mut shapes = Shapes::default();
+        let mut round = |value: usize| {
+            let list = format!(", {value}").repeat(constants);
+            let texts = (0..1000).map(|name| format!("select a{name}{list}"));
+            texts.filter(|sql| shapes.lift(&Written::read(sql).unwrap(), false).is_some()).count()
+        };
+        assert_eq!(round(1), 0);
+        round(2)
+    };
+    assert_eq!(lifted_in_second_round(2), 1000);
+    assert_eq!(lifted_in_second_round(200), 0);
+}
+
+#[test]
 fn only_constants_that_have_varied_become_parameters() {
     let texts =
         learnt(&["select f(1, 'a', 2)", "select f(1, 'a', 3)", "select f(1, 'b', 3)", "select f(1, 'a', 2)"]);
