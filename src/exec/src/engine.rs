@@ -38,6 +38,9 @@ use quiver_functions::{paced, pgvector};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
+/// The allowance for cached plans is the memory limit divided by this number.
+const PLAN_ALLOWANCE_DIVISOR: usize = 16;
+
 /// DataFusion with our rules, operators, functions and memory limit.
 #[derive(Clone)]
 pub struct Engine {
@@ -51,6 +54,7 @@ pub struct Engine {
     /// The pool of the statements that have temporary files. The templates have another one on the same budget.
     pool: Arc<BudgetPool>,
     shared_plans: Arc<SharedPlans>,
+    plan_allowance: Arc<MemoryBudget>,
 }
 
 quiver_base::opaque_debug!(Engine);
@@ -58,6 +62,16 @@ quiver_base::opaque_debug!(Engine);
 impl Engine {
     /// Creates an engine whose queries reserve their memory from `memory`.
     pub fn new(memory: Arc<MemoryBudget>) -> Result<Arc<Engine>> {
+        let plan_allowance = MemoryBudget::new(memory.limit_bytes() / PLAN_ALLOWANCE_DIVISOR);
+        Engine::build(memory, plan_allowance)
+    }
+
+    /// Creates an engine for another budget, such as one with quotas. It shares the allowance for plans with this engine.
+    pub fn with_memory(&self, memory: Arc<MemoryBudget>) -> Result<Arc<Engine>> {
+        Engine::build(memory, self.plan_allowance.clone())
+    }
+
+    fn build(memory: Arc<MemoryBudget>, plan_allowance: Arc<MemoryBudget>) -> Result<Arc<Engine>> {
         cancel::hand_on_interrupts();
         let paced = paced(&memory, pgvector::sized::all(&memory));
         let memory_limit_bytes = memory.limit_bytes();
@@ -94,7 +108,14 @@ impl Engine {
             functions.register_udaf(function).map_err(from_datafusion)?;
         }
         let [template, basic_template, functions] = [template, basic_template, functions].map(Arc::new);
-        Ok(Arc::new(Engine { template, basic_template, functions, pool, shared_plans: Arc::default() }))
+        let shared_plans = Arc::default();
+        Ok(Arc::new(Engine { template, basic_template, functions, pool, shared_plans, plan_allowance }))
+    }
+
+    /// The memory for the plans that sessions cache beyond their base size. It is separate from the server's budget, because only its
+    /// own session can evict a plan, and a cache must not make a query fail.
+    pub fn plan_allowance(&self) -> &Arc<MemoryBudget> {
+        &self.plan_allowance
     }
 
     /// The plans that all sessions share.

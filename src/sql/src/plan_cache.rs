@@ -12,6 +12,7 @@ mod constants;
 mod page;
 mod param_count;
 mod param_lists;
+mod sizes;
 mod statements;
 
 pub(crate) use bare_text::bare_range;
@@ -20,4 +21,5 @@ pub(crate) use cached_plan::CachedPlan;
 pub(crate) use cached_query::CachedQuery;
 pub(crate) use caller::Caller;
 pub(crate) use constants::{Lifted, Rewritten, Shape, Shapes, Written};
-pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX, statement_allowance};
+pub(crate) use sizes::statement_bytes;
+pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX};

@@ -145,7 +145,8 @@ impl Accounts {
             return Ok(known);
         }
         let memory = self.unlimited.memory.with_quotas(quotas.iter().map(Quota::of_memory).collect());
-        let made = Arc::new(Resources { engine: Engine::new(memory.clone())?, memory, quotas });
+        let engine = self.unlimited.engine.with_memory(memory.clone())?;
+        let made = Arc::new(Resources { engine, memory, quotas });
         let resources = &mut self.state.lock().resources;
         resources.retain(|_, resources| resources.strong_count() > 0);
         resources.insert(key, Arc::downgrade(&made));

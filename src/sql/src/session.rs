@@ -75,8 +75,6 @@ pub(crate) struct Shared {
     pub accounts: Accounts,
     /// All sessions.
     pub backends: Arc<Backends>,
-    /// The memory by which the sessions' caches of statements may grow.
-    pub statement_allowance: Arc<quiver_base::MemoryBudget>,
     /// Counters.
     pub metrics: Arc<SqlMetrics>,
     /// Cancelled at shutdown: each session ends once its current work has finished.

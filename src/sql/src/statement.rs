@@ -40,7 +40,7 @@ use quiver_analyzer::bind::{Binder, BoundQuery, Reads, names_time};
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_backends::PlanCounts;
 use quiver_base::TableLock;
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, Reservation, Result, SqlState, SqlType};
 use quiver_catalog::{Database, Table, enum_within};
 use quiver_exec::{RecentPlans, Rows};
 use quiver_parser::{Parsed, Statement, writes};
@@ -59,6 +59,9 @@ pub(crate) const TEXT_COPIES: usize = 24;
 /// A prepared statement keeps the plans for so many other search paths, sets of policies or time zones.
 const EARLIER_PLANS_MAX: usize = 8;
 
+/// Each plan has its part of the allowance that all sessions share.
+type EarlierPlans = RecentPlans<(Arc<Plan>, Reservation), EARLIER_PLANS_MAX>;
+
 /// A statement whose names and types are known. Kept by prepared statements; holds no snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct Analyzed {
@@ -75,7 +78,7 @@ pub(crate) struct Analyzed {
     /// The plan and its dependencies. It is reused until they change, and then rebuilt.
     plan: Arc<Mutex<Option<Arc<Plan>>>>,
     /// The plans that `plan` has held, which may become current again. Only statements that share `plan` share these.
-    earlier: Arc<Mutex<RecentPlans<Arc<Plan>, EARLIER_PLANS_MAX>>>,
+    earlier: Arc<Mutex<EarlierPlans>>,
 }
 
 impl Analyzed {

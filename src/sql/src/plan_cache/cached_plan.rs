@@ -8,6 +8,7 @@ use super::chosen_order::parameters_that_choose_order;
 use super::page::{Page, rows_for, serves};
 use super::param_count::{PARAMS_MAX, has_too_many_params};
 use super::param_lists::{ParamList, ParamLists};
+use super::sizes::plan_bytes;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
@@ -20,7 +21,7 @@ use futures::StreamExt;
 use parking_lot::Mutex;
 use quiver_analyzer::bind::{Binder, cast_scalar, fixed_size, param_index};
 use quiver_backends::PlanCounts;
-use quiver_base::{Result, SqlType};
+use quiver_base::{Reservation, Result, SqlType};
 use quiver_exec::{
     GenericPlan, RecentPlans, Rows, RuleSet, Slot, bounds_rank, may_read_ahead, parameters_of_indexed_keys,
 };
@@ -76,6 +77,8 @@ struct Kept {
     equal: Vec<(usize, usize)>,
     /// The rules that planned it.
     rules: RuleSet,
+    /// Its part of the allowance that all sessions share. One plan of a query needs none, because it counts with its statement.
+    memory: Option<Reservation>,
 }
 
 /// Where a slot's value comes from.
@@ -205,9 +208,15 @@ impl CachedPlan {
         let rules = Binder::methods(caller.settings()).rules;
         guard.plans.retain(|old| !old.is_for(rules, values));
         match make(caller, plan, values, types, limits_vary).await {
-            Some(kept) => {
+            Some(mut kept) => {
                 // The guard releases only what the first plan holds, and planning may have left a snapshot in this one.
                 kept.ready.forget_values();
+                if guard.plans.all().iter().any(|old| old.memory.is_none()) {
+                    kept.memory = kept.reserve(caller, plan);
+                    if kept.memory.is_none() {
+                        guard.plans.retain(|old| old.memory.is_some());
+                    }
+                }
                 guard.plans.add(Box::new(kept));
             }
             None => guard.refused = true,
@@ -276,6 +285,13 @@ impl Drop for PlanGuard {
 }
 
 impl Kept {
+    /// Reserves the memory of this plan of a query. `None` if the allowance is used up.
+    fn reserve(&self, caller: Caller<'_, '_>, plan: &LogicalPlan) -> Option<Reservation> {
+        let fixed_bytes: usize = self.limits.iter().map(|(_, value)| value.size()).sum();
+        let bytes = plan_bytes(plan).ok()? + fixed_bytes;
+        caller.engine().plan_allowance().try_reserve("a further plan", bytes).ok()
+    }
+
     /// Whether the plan's assumptions hold for these parameter values.
     fn is_for(&self, rules: RuleSet, values: &[ScalarValue]) -> bool {
         self.rules == rules
@@ -377,7 +393,8 @@ async fn make(
     let expected = |slot: &Slot| slot_type(slot)?.value(caller, values, types).ok()?;
     let (ready, slots) = caller.engine().plan_generic(&binder.state, &plan, &expected).await.ok()??;
     let slots = slots.iter().map(slot_type).collect::<Option<Vec<_>>>()?;
-    Some(Kept { ready, slots, limits, page: None, equal, rules: Binder::methods(caller.settings()).rules })
+    let rules = Binder::methods(caller.settings()).rules;
+    Some(Kept { ready, slots, limits, page: None, equal, rules, memory: None })
 }
 
 /// Rewrites a query with a limit for a later page, so that its plan also serves the pages up to there. Returns the query, its original

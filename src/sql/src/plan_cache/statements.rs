@@ -4,7 +4,7 @@
 //! The cache grows beyond its base size only for statements that return after they were evicted, so those that never repeat do not
 //! use up the allowance that all sessions share.
 
-use super::Shapes;
+use super::{Shapes, statement_bytes};
 use hashbrown::{HashMap, HashSet};
 use quiver_base::{MemoryBudget, Reservation};
 use quiver_parser::{Parsed, Statement};
@@ -14,18 +14,14 @@ use std::sync::Arc;
 
 /// Every session may cache this many statements, whatever the others have taken.
 const STATEMENTS_BASE: usize = 64;
+/// The limit for the estimated memory of those statements.
+const BASE_BYTES_MAX: usize = 32 << 20;
 /// The maximum number of cached statements.
 const STATEMENTS_MAX: usize = 1024;
 /// The maximum number of analyses of one text, all of which a look-up may have to test. Each counts as a statement.
 const ANALYSES_MAX: usize = 128;
 /// The maximum number of evicted statements whose return is noticed.
 const EVICTED_MAX: usize = 2 * STATEMENTS_MAX;
-/// The allowance for the statements beyond the base size is the memory limit divided by this number.
-const ALLOWANCE_DIVISOR: usize = 16;
-/// The estimated memory of a statement with one generic plan is a fixed part and a part for each byte of its text. The resident memory
-/// of a server grows by 65 KB for a look-up, by 88 KB for a short join, and by 410 KB for a join of 940 bytes with 60 expressions.
-const STATEMENT_BYTES: usize = 64 << 10;
-const BYTES_PER_TEXT_BYTE: usize = 384;
 /// The maximum length of a cached statement, in bytes.
 pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
 
@@ -35,12 +31,6 @@ const PARSED_BYTES_MAX: usize = 1024;
 
 /// The text of a statement, and the parameter types that the client declared.
 type Key = (String, Vec<u64>);
-
-/// Creates the allowance that the caches of all sessions share. It is separate from the server's budget, because only its own session
-/// can evict a statement, and a cache must not make a query fail.
-pub(crate) fn statement_allowance(memory: &MemoryBudget) -> Arc<MemoryBudget> {
-    MemoryBudget::new(memory.limit_bytes() / ALLOWANCE_DIVISOR)
-}
 
 /// The cached statements.
 #[derive(Debug)]
@@ -61,6 +51,8 @@ pub(crate) struct KnownStatements<T> {
 struct Entry<T> {
     analyzed: T,
     used: u64,
+    /// Its estimated memory.
+    bytes: usize,
     /// The entry's part of the allowance. `None` if it counts towards the base size.
     memory: Option<Reservation>,
 }
@@ -100,11 +92,15 @@ impl<T: Clone> KnownStatements<T> {
         }
     }
 
-    pub(crate) fn has(&self, key: &Key) -> bool {
-        self.entries.contains_key(key)
+    /// The analysis of a text that was last found or added, which is usually the current one.
+    pub(crate) fn latest(&mut self, key: &Key) -> Option<T> {
+        self.uses += 1;
+        let entry = self.entries.get_mut(key)?.first_mut()?;
+        entry.used = self.uses;
+        Some(entry.analyzed.clone())
     }
 
-    /// Finds the analysis that is current. Unless that is the one that was last found, those that are outdated for good are dropped.
+    /// Finds the analysis that is current, and drops those that are outdated for good.
     pub(crate) fn find(
         &mut self,
         key: &Key,
@@ -113,15 +109,13 @@ impl<T: Clone> KnownStatements<T> {
     ) -> Option<T> {
         self.uses += 1;
         let list = self.entries.get_mut(key)?;
-        if !is_current(&list.first()?.analyzed) {
-            list.retain(|entry| !is_outdated(&entry.analyzed));
-            if list.is_empty() {
-                self.entries.remove(key);
-                return None;
-            }
-            let place = list.iter().position(|entry| is_current(&entry.analyzed))?;
-            list[..=place].rotate_right(1);
+        list.retain(|entry| !is_outdated(&entry.analyzed));
+        if list.is_empty() {
+            self.entries.remove(key);
+            return None;
         }
+        let place = list.iter().position(|entry| is_current(&entry.analyzed))?;
+        list[..=place].rotate_right(1);
         let entry = list.first_mut()?;
         entry.used = self.uses;
         Some(entry.analyzed.clone())
@@ -138,14 +132,22 @@ impl<T: Clone> KnownStatements<T> {
             list.truncate(ANALYSES_MAX - 1);
         }
         let has_returned = self.evicted.contains(&self.entries.hasher().hash_one(&key));
-        let bytes = STATEMENT_BYTES + key.0.len() * BYTES_PER_TEXT_BYTE;
+        let bytes = statement_bytes(&key.0);
         let mut has_evicted = false;
         let memory = loop {
-            if self.all().filter(|entry| entry.memory.is_none()).count() < STATEMENTS_BASE {
+            let (mut count, mut base_count, mut base_bytes) = (0, 0, 0);
+            for entry in self.entries.values().flatten() {
+                count += 1;
+                if entry.memory.is_none() {
+                    base_count += 1;
+                    base_bytes += entry.bytes;
+                }
+            }
+            if base_count == 0 || base_count < STATEMENTS_BASE && base_bytes + bytes <= BASE_BYTES_MAX {
                 break None;
             }
             if (has_returned || has_evicted)
-                && self.all().count() < STATEMENTS_MAX
+                && count < STATEMENTS_MAX
                 && let Ok(memory) = allowance.try_reserve("a cached statement", bytes)
             {
                 break Some(memory);
@@ -159,11 +161,7 @@ impl<T: Clone> KnownStatements<T> {
         let list = self.entries.entry(key).or_default();
         // In a full list, too, the last place is the next to go.
         let place = if list.len() + 1 < ANALYSES_MAX || is_favoured(self.uses) { 0 } else { list.len() };
-        list.insert(place, Entry { analyzed, used, memory });
-    }
-
-    fn all(&self) -> impl Iterator<Item = &Entry<T>> {
-        self.entries.values().flatten()
+        list.insert(place, Entry { analyzed, used, bytes, memory });
     }
 
     /// Drops the least recently used entry.
@@ -203,7 +201,7 @@ mod tests {
         let mut misses = 0;
         for number in numbers {
             let key = (number.to_string(), Vec::new());
-            if known.find(&key, |_| true, |_| false).is_none() {
+            if known.latest(&key).is_none() {
                 known.put(key, number, allowance);
                 misses += 1;
             }
@@ -234,8 +232,19 @@ mod tests {
     }
 
     #[test]
+    fn long_statements_fill_the_base_size_sooner() {
+        let (mut known, allowance) = (KnownStatements::<usize>::default(), MemoryBudget::new(0));
+        let text = "a".repeat(TEXT_BYTES_MAX);
+        for number in 0..20 {
+            known.put((text.clone(), vec![number]), 0, &allowance);
+        }
+        assert_eq!(known.iter().count(), BASE_BYTES_MAX / statement_bytes(&text));
+    }
+
+    #[test]
     fn a_cycle_that_exceeds_the_allowance_mostly_hits() {
-        let (mut known, allowance) = (KnownStatements::default(), MemoryBudget::new(17 * STATEMENT_BYTES));
+        let (mut known, allowance) =
+            (KnownStatements::default(), MemoryBudget::new(16 * statement_bytes("99")));
         assert!(misses(&mut known, &allowance, (0..5000).map(|run| run % 100)) < 1750);
         assert_eq!(known.iter().count(), STATEMENTS_BASE + 16);
     }

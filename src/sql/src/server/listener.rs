@@ -142,7 +142,6 @@ impl SqlServer {
         let backends = Backends::new(config.max_connections, hba, cluster.memory().empty(), models);
         cluster.router().set_session_service(Arc::new(LocalSessions(Arc::downgrade(&backends))));
         let shared = Shared {
-            statement_allowance: crate::plan_cache::statement_allowance(cluster.memory()),
             metrics: SqlMetrics::register(&cluster, &backends, config.max_connections),
             backends,
             accounts: Accounts::new(&cluster, engine),

@@ -37,8 +37,16 @@ impl Session {
     /// Caches an analysed statement if it is cacheable and its text is short enough.
     pub(super) fn remember(&mut self, text: &str, types: &[u64], analyzed: &Analyzed) {
         if text.len() <= TEXT_BYTES_MAX && self.settings.caches_plans() && analyzed.is_cacheable() {
-            let allowance = &self.shared.statement_allowance;
-            self.statements.known.lock().put(key_of(text, types), analyzed.clone(), allowance);
+            self.keep_analysis(text, types, analyzed);
+        }
+    }
+
+    fn keep_analysis(&self, text: &str, types: &[u64], analyzed: &Analyzed) {
+        let key = key_of(text, types);
+        // If the parser disagrees on where the statement ends, the key may have lost a part of it, and would match other statements.
+        if key.0 == analyzed.parsed.sql {
+            let allowance = self.quotas.resources.engine.plan_allowance();
+            self.statements.known.lock().put(key, analyzed.clone(), allowance);
         }
     }
 
@@ -56,15 +64,17 @@ impl Session {
             return Ok(None);
         }
         let key = key_of(text, types);
-        if !self.statements.known.lock().has(&key) {
-            return Ok(None);
-        }
+        let latest = self.statements.known.lock().latest(&key);
+        let Some(latest) = latest else { return Ok(None) };
         self.ensure_transaction()?;
         let watch = self.watch();
         let (info, statements) = (self.info.clone(), self.statements.clone());
         let mut ctx = self.context(&watch, true)?;
         let current = async {
             ctx.begin_statement().await?;
+            if latest.is_current(&ctx) {
+                return Ok(Some(latest));
+            }
             let found =
                 statements.known.lock().find(&key, |it| it.is_current(&ctx), |it| it.is_outdated(&ctx));
             Ok(found)
@@ -153,11 +163,9 @@ impl Session {
             analyze_shared(&mut ctx, written, &mut shape)
         };
         let shared = guarded(&mut conn.input, &info, &watch, Box::pin(analyze)).await?;
-        let mut known = self.statements.known.lock();
-        known.shapes.put(written, shape);
+        self.statements.known.lock().shapes.put(written, shape);
         if let Some((lifted, analyzed)) = &shared {
-            let key = key_of(&lifted.rewritten.text, &lifted.kinds());
-            known.put(key, analyzed.clone(), &self.shared.statement_allowance);
+            self.keep_analysis(&lifted.rewritten.text, &lifted.kinds(), analyzed);
         }
         Ok(shared)
     }

@@ -3,6 +3,7 @@
 use super::bound::columns;
 use super::validity::OutdatedAnalysis;
 use super::{Analyzed, Plan, bind_reading, changed_result, is_same_to_client, reads_clock, same_columns};
+use crate::plan_cache::statement_bytes;
 use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
@@ -57,7 +58,7 @@ impl Analyzed {
         Ok(plan)
     }
 
-    /// Sets aside a plan that is no longer current, and returns an earlier one that suits.
+    /// Sets aside a plan that is no longer current if the allowance permits, and returns an earlier one that suits.
     fn exchange(
         &self,
         ctx: &StatementContext<'_>,
@@ -65,10 +66,14 @@ impl Analyzed {
         suits: impl Fn(&Arc<Plan>) -> bool,
     ) -> Option<Arc<Plan>> {
         let mut earlier = self.earlier.lock();
-        earlier.retain(|plan| !plan.is_outdated(ctx));
-        let found = earlier.find(suits).cloned();
-        if !last.is_outdated(ctx) && !earlier.all().iter().any(|plan| Arc::ptr_eq(plan, &last)) {
-            earlier.add(last);
+        earlier.retain(|(plan, _)| !plan.is_outdated(ctx));
+        let found = earlier.find(|(plan, _)| suits(plan)).map(|(plan, _)| plan.clone());
+        let bytes = statement_bytes(&self.parsed.sql);
+        if !last.is_outdated(ctx)
+            && !earlier.all().iter().any(|(plan, _)| Arc::ptr_eq(plan, &last))
+            && let Ok(memory) = ctx.engine.plan_allowance().try_reserve("an earlier plan", bytes)
+        {
+            earlier.add((last, memory));
         }
         found
     }
