@@ -16,7 +16,7 @@ pub(super) fn with_places(query: BoundQuery) -> BoundQuery {
     let Some(plan) = passing_places(&query.plan).filter(has_two_more) else { return query };
     let mut fields = query.schema.fields().to_vec();
     fields.extend(CursorPlace::COLUMNS.map(|name| Arc::new(SqlType::Int8.field(name, true))));
-    BoundQuery { plan, schema: Arc::new(Schema::new(fields)), domains: Vec::new() }
+    BoundQuery { plan, schema: Arc::new(Schema::new(fields)), domains: query.domains }
 }
 
 fn passing_places(plan: &LogicalPlan) -> Option<LogicalPlan> {
