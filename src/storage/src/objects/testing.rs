@@ -303,7 +303,7 @@ impl MultipartStore for FaultyStore {
         let is_lost = self.request(path).await?;
         assert!(part < 10_000, "S3 takes no more parts");
         let mut uploads = self.uploads.lock();
-        uploads.get_mut(id).ok_or_else(|| no_upload(id))?.insert(part, data.into());
+        uploads.get_mut(id).ok_or_else(|| no_upload(id))?.insert(part, received(data));
         answer(Ok(PartId { content_id: part.to_string() }), is_lost)
     }
 
@@ -362,6 +362,11 @@ impl fmt::Display for FaultyStore {
     }
 }
 
+/// Copies a payload as a network does, because it may refer to the mapping of a file that a test later damages.
+fn received(payload: PutPayload) -> Bytes {
+    Bytes::copy_from_slice(&Bytes::from(payload))
+}
+
 #[async_trait]
 impl ObjectStore for FaultyStore {
     async fn put_opts(
@@ -371,7 +376,7 @@ impl ObjectStore for FaultyStore {
         options: PutOptions,
     ) -> object_store::Result<PutResult> {
         let is_lost = self.request(location).await?;
-        answer(self.store.put_opts(location, payload, options).await, is_lost)
+        answer(self.store.put_opts(location, received(payload).into(), options).await, is_lost)
     }
 
     async fn put_multipart_opts(
