@@ -107,11 +107,14 @@ def test_a_score_that_no_search_serves_keeps_its_plan(docs, query, found):
     assert ids(docs, "SELECT generic_plans FROM pg_prepared_statements WHERE name = 's'") == [2]
 
 
-@pytest.mark.parametrize("key", ["$2 * (v <-> $1)", "CASE WHEN $2 > 0 THEN v <-> $1 ELSE id END"])
-def test_a_parameter_that_may_allow_a_search_gets_custom_plans(docs, key):
+@pytest.mark.parametrize(
+    ("key", "generic"), [("$2 * (v <-> $1)", 0), ("CASE WHEN $2 > 0 THEN v <-> $1 ELSE id END", 2)]
+)
+def test_a_parameter_that_may_allow_a_search_is_known_to_the_planner(docs, key, generic):
     docs.execute(f"PREPARE s(vector, float8) AS SELECT id FROM docs ORDER BY {key} LIMIT 1")
     assert [ids(docs, "EXECUTE s('[100.3,0.1]', 1)") for _ in range(3)] == [[100]] * 3
-    assert ids(docs, "SELECT generic_plans FROM pg_prepared_statements WHERE name = 's'") == [0]
+    assert ids(docs, "SELECT generic_plans FROM pg_prepared_statements WHERE name = 's'") == [generic]
+    assert ids(docs, "SELECT idx_scan FROM pg_stat_user_indexes WHERE indexrelname = 'docs_v_idx'") == [3]
 
 
 def test_a_filter_that_may_fix_the_first_sort_key_gets_custom_plans(docs):
