@@ -39,9 +39,7 @@ TENANT = "CREATE SCHEMA t{0}; CREATE TABLE t{0}.notes (id int PRIMARY KEY); INSE
 JOIN = "SELECT d.id, o.name FROM docs d JOIN owners o ON o.id = d.owner"
 NEAREST = "ORDER BY embedding <=> $1::vector LIMIT"
 ARRAY = f"ARRAY[{', '.join(f'${n + 1}::real' for n in range(DIM))}]"
-CASE = f"CASE {' '.join(f'WHEN id = ${n + 1} THEN {n}' for n in range(50))} END"
-CASE_ORDER = f"SELECT id FROM docs WHERE id IN ({', '.join(f'${n + 1}' for n in range(50))}) ORDER BY {CASE}"
-PATH_MATCH = "SELECT id FROM docs WHERE jsonb_path_match(meta, '$.year >= $value'::jsonpath, $2::jsonb)"
+PATH_MATCH = f"{JOIN} WHERE jsonb_path_match(meta, '$.year == $value'::jsonpath, $2::jsonb)"
 # The reference to `s` makes sure that the setting changes before the policy reads it.
 SET_CONFIG = """WITH s AS (SELECT set_config('app.owner', $1, true) AS owner)
 SELECT id FROM s, LATERAL (SELECT id FROM docs WHERE s.owner IS NOT NULL ORDER BY id LIMIT 10) d ORDER BY id"""
@@ -50,6 +48,12 @@ SELECT id FROM s, LATERAL (SELECT id FROM docs WHERE s.owner IS NOT NULL ORDER B
 def vector(random: Random) -> list[float]:
     """Embeddings have far fewer degrees of freedom than dimensions, and so do these vectors."""
     return [round(random.gauss(), 4) for _ in range(16)] * (DIM // 16)
+
+
+def in_given_order(ids: list[int]) -> Request:
+    marks = [f"${n + 1}" for n in range(len(ids))]
+    branches = " ".join(f"WHEN id = {mark} THEN {n}" for n, mark in enumerate(marks))
+    return [(f"SELECT id FROM docs WHERE id IN ({', '.join(marks)}) ORDER BY CASE {branches} END", *ids)]
 
 
 def kinds(random: Random) -> dict[str, Callable[[int], Request]]:
@@ -68,9 +72,7 @@ def kinds(random: Random) -> dict[str, Callable[[int], Request]]:
         return items(lambda id: f"""({id}, 'line {id}', '{{"n": {id}}}')""")
 
     return {
-        "a search whose LIMIT alternates": lambda n: [
-            (f"SELECT id FROM docs {NEAREST} {(1, 10, 50)[n % 3]}", vector(random))
-        ],
+        "a search whose LIMIT alternates": lambda n: [(f"{JOIN} {NEAREST} $2", vector(random), (4, 20)[n % 2])],
         "a joined search with a trace comment": lambda n: [(f"{JOIN} {NEAREST} 10 {trace()}", vector(random))],
         "a key look-up with a trace comment": lambda n: [(f"SELECT meta FROM docs WHERE id = $1 {trace()}", n)],
         "200 statements in rotation": lambda n: [(f"SELECT name AS a{n % 200} FROM ({JOIN} WHERE d.id = $1) j", n)],
@@ -86,7 +88,7 @@ def kinds(random: Random) -> dict[str, Callable[[int], Request]]:
         "a vector as ARRAY[$1, …]": lambda n: [
             (f"SELECT id FROM docs ORDER BY embedding <=> {ARRAY}::vector LIMIT 10", *vector(random))
         ],
-        "CASE with 50 parameters": lambda n: [(CASE_ORDER, *random.sample(range(ROWS), 50))],
+        "CASE with 5 to 50 parameters": lambda n: in_given_order(random.sample(range(ROWS), random.randint(5, 50))),
         "a search with jsonb_path_match": lambda n: [
             (f"{PATH_MATCH} {NEAREST} 10", vector(random), f'{{"value": {2000 + n % 20}}}')
         ],
