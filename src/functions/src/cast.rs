@@ -10,7 +10,7 @@ use datafusion::logical_expr::{
 };
 use quiver_base::SqlType;
 use quiver_types::calendar::DAY_US;
-use quiver_types::oids::prints_names;
+use quiver_types::oids::shows_name;
 use quiver_types::{CastContext, CastStyle, cast_array, is_oid, to_datafusion};
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -83,7 +83,7 @@ impl ScalarUDFImpl for PgCast {
 impl PgCast {
     /// The cast as a function.
     pub fn udf(from: &SqlType, to: &SqlType, context: CastContext, style: &Arc<CastStyle>) -> Arc<ScalarUDF> {
-        if let Some(names) = style.oids.as_ref().filter(|_| prints_names(from) || prints_names(to)) {
+        if let Some(names) = style.oids.as_ref().filter(|_| shows_name(from) || shows_name(to)) {
             names.note_use();
         }
         let volatility = if from == to { Volatility::Immutable } else { volatility(from, to) };
@@ -162,7 +162,7 @@ fn volatility(from: &SqlType, to: &SqlType) -> Volatility {
     {
         return Volatility::Immutable;
     }
-    let depends = |ty: &SqlType| is_oid(ty) || prints_names(ty) || is_time(ty) || has_enum(ty);
+    let depends = |ty: &SqlType| is_oid(ty) || shows_name(ty) || is_time(ty) || has_enum(ty);
     if depends(from) || depends(to) { Volatility::Stable } else { Volatility::Immutable }
 }
 

@@ -59,8 +59,8 @@ pub use extensions::{DO_NOTHING, Extensions, FRAME_EXCLUDES, IndexTarget, Overri
 pub use locking::{LockingClause, current_of};
 pub use markers::{is_distinct_marker, using_clause};
 pub use named_constants::{
-    NamedConstant, visit_named_constants, visit_object_arrays, visit_relation_constants,
-    visit_text_search_names,
+    NamedConstant, visit_named_constants, visit_relation_constants, visit_text_search_names,
+    visit_typed_constants,
 };
 pub use names::{NAME_BYTES_MAX, assigned_path, column_name, cut, folded};
 pub use only::is_only;

@@ -10,7 +10,6 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::{SqlType, TextSearchKind, split_name};
-use quiver_types::oids::shows_name;
 use std::ops::ControlFlow;
 
 /// Calls `visit` with each name, which it may change, and gives a name without a cast its cast. Returns whether the tree also
@@ -60,14 +59,11 @@ pub fn visit_relation_constants<T: VisitMut>(tree: &mut T, mut visit: impl FnMut
     });
 }
 
-/// Calls `visit` with the type and the text of each constant array of `regclass` or its relatives. It may change the text.
-pub fn visit_object_arrays<T: VisitMut>(tree: &mut T, mut visit: impl FnMut(&SqlType, &mut String)) {
+/// Calls `visit` with the type and the text of each string constant that has a cast. It may change the text.
+pub fn visit_typed_constants<T: VisitMut>(tree: &mut T, mut visit: impl FnMut(&DataType, &mut String)) {
     let _ = visit_expressions_mut(tree, |expr| {
-        if let Some((data_type, text)) = typed_constant(expr)
-            && let Ok(ty @ SqlType::Array(_)) = crate::sql_type(data_type)
-            && shows_name(&ty)
-        {
-            visit(&ty, text);
+        if let Some((data_type, text)) = typed_constant(expr) {
+            visit(data_type, text);
         }
         ControlFlow::<()>::Continue(())
     });

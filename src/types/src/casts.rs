@@ -8,7 +8,7 @@ use crate::catalog::{Reach, can_coerce};
 use crate::decode::{ColumnBuilder, InputStyle, parse_oid, rounded};
 use crate::encode::{ColumnEncoder, OutputStyle};
 use crate::errors::out_of_range;
-use crate::oids::type_oid;
+use crate::oids::{shows_name, type_oid};
 use crate::vector::{cast_vectors, has_cast};
 use crate::{
     geometry, hstore, is_integer, is_number, is_oid, is_text, is_vector_like, mac_address, money, network,
@@ -277,16 +277,14 @@ fn strings(array: &ArrayRef) -> Result<StringArray> {
 
 /// Reads every value with the type's input function.
 pub fn from_text(array: &ArrayRef, to: &SqlType, style: &CastStyle) -> Result<ArrayRef> {
-    if let SqlType::Array(item) = to
-        && is_oid(item)
-    {
-        // Names are looked up one by one.
-        let texts = from_text(array, &SqlType::Array(Box::new(SqlType::Text)), style)?;
-        return list_to_list(&texts, &SqlType::Text, item, CastContext::Explicit, style);
-    }
     let strings = strings(array)?;
     if is_oid(to) {
         return oids_from_text(&strings, to, style);
+    }
+    if is_oid(to.leaf()) || shows_name(to) {
+        // A builder cannot look names up, so it reads them as texts, which are then cast.
+        let read = with_oids_as_texts(to);
+        return cast_array(&from_text(array, &read, style)?, &read, to, CastContext::Assignment, style);
     }
     let mut builder = ColumnBuilder::new(to, strings.len());
     for value in &strings {
@@ -296,6 +294,21 @@ pub fn from_text(array: &ArrayRef, to: &SqlType, style: &CastStyle) -> Result<Ar
         }
     }
     Ok(builder.finish())
+}
+
+/// A type with `text` in place of `oid`, `regclass` and their relatives, at any depth.
+fn with_oids_as_texts(ty: &SqlType) -> SqlType {
+    match ty {
+        SqlType::Array(item) => SqlType::Array(Box::new(with_oids_as_texts(item))),
+        SqlType::MultiArray(item) => SqlType::MultiArray(Box::new(with_oids_as_texts(item))),
+        SqlType::Record(row) => {
+            let mut row = row.clone();
+            row.fields.iter_mut().for_each(|(_, field)| *field = with_oids_as_texts(field));
+            SqlType::Record(row)
+        }
+        ty if is_oid(ty) => SqlType::Text,
+        ty => ty.clone(),
+    }
 }
 
 fn oids_from_text(strings: &StringArray, to: &SqlType, style: &CastStyle) -> Result<ArrayRef> {

@@ -163,20 +163,17 @@ pub fn told_oid(ty: &SqlType) -> u32 {
     }
 }
 
-/// Types that print the name behind an oid, and read one.
+/// Whether the text of a value may have the name behind an oid, also in an item of an array or a field of a row.
 pub fn shows_name(ty: &SqlType) -> bool {
-    match ty {
-        SqlType::Array(item) => shows_name(item),
-        ty => crate::is_oid(ty) && *ty != SqlType::Oid,
+    match ty.leaf() {
+        SqlType::Record(row) => row.fields.iter().any(|(_, ty)| shows_name(ty)),
+        leaf => crate::is_oid(leaf) && *leaf != SqlType::Oid,
     }
 }
 
-/// Whether the text of a value may have such a name, also in a field of a row.
-pub fn prints_names(ty: &SqlType) -> bool {
-    match ty.leaf() {
-        SqlType::Record(row) => row.fields.iter().any(|(_, ty)| prints_names(ty)),
-        leaf => shows_name(leaf),
-    }
+/// Whether a type is an array or a row with such names inside.
+pub fn contains_names(ty: &SqlType) -> bool {
+    shows_name(ty) && !crate::is_oid(ty)
 }
 
 /// typlen: bytes of a fixed-length type, -1 for variable length.

@@ -37,6 +37,7 @@ use quiver_parser::{Extensions, Statement, parse_expression, text_of};
 use quiver_pg_catalog::Resolver;
 use quiver_pg_catalog::dependencies::{Change, Object, Site, is_same_type};
 use quiver_pg_catalog::{CatalogContext, live_columns};
+use quiver_types::oids::contains_names;
 use quiver_types::without_modifier;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -215,7 +216,7 @@ impl Binder {
         let mut written = self.resolve_text(site, sql, false)?;
         let mut types = vec![SqlType::Regclass, SqlType::Regtype, SqlType::Regproc, SqlType::Regprocedure];
         for (_, ty) in &written.notes.constants {
-            if constants::lists_objects(ty) && !types.contains(ty) {
+            if contains_names(ty) && !types.contains(ty) {
                 types.push(ty.clone());
             }
         }

@@ -4,15 +4,17 @@ use crate::CatalogNames;
 use crate::context::CatalogContext;
 use crate::context::names;
 use crate::context::names::{quote_ident, split_name};
+use crate::dependencies::type_of_routine;
 use arrow::array::{ArrayRef, StringArray};
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, DataType, Expr, ObjectName, Query, TableFactor, VisitMut, VisitorMut,
 };
 use quiver_parser::{
-    NamedConstant, Statement, folded, idents, parse_expression, text_of, visit_named_constants,
-    visit_object_arrays, visit_relation_constants,
+    NamedConstant, Statement, folded, idents, parse_expression, sql_type, text_of, visit_named_constants,
+    visit_relation_constants, visit_typed_constants,
 };
 use quiver_types::catalog::is_function;
+use quiver_types::oids::contains_names;
 use quiver_types::{CastStyle, from_text, to_text_array};
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -32,10 +34,13 @@ pub(crate) fn query(context: &CatalogContext, sql: &str) -> Option<Box<Query>> {
     Some(shortened(context, query))
 }
 
-/// Writes the names of the objects in constant arrays of `regclass` and its relatives, which are stored with oids. The oid of a
-/// dropped object stays, and so do the names that an earlier release has stored.
+/// Writes the names of the objects in constant arrays and rows with a `regclass` or one of its relatives, which are stored with
+/// oids. The oid of a dropped object stays, and so do the names that an earlier release has stored.
 pub(super) fn name_oids(context: &CatalogContext, tree: &mut impl VisitMut) {
-    visit_object_arrays(tree, |ty, text| {
+    visit_typed_constants(tree, |written, text| {
+        let defined =
+            || type_of_routine(&context.database, names::regtype(context, &written.to_string()).ok()??);
+        let Some(ty) = &sql_type(written).ok().or_else(defined).filter(contains_names) else { return };
         let mut style = CastStyle::utc();
         let names = CatalogNames { system: Arc::new(context.clone()), is_used: Arc::default() };
         style.output.names = Some(Arc::new(names));

@@ -6,11 +6,9 @@ use super::options::{Format, Header, Options};
 use super::writer::{TableWriter, WantedDefaults};
 use super::{bypass, csv, text};
 use crate::outcome::{CopyColumn, CopyShape, CopySink};
-use arrow::array::{Array, ArrayRef};
+use arrow::array::{Array, ArrayRef, StringArray};
 use bytes::{Buf, Bytes, BytesMut};
-use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
-use quiver_analyzer::bind::cast_scalar;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType};
 use quiver_cluster::{Parcel, placeholders};
@@ -18,7 +16,7 @@ use quiver_pg_catalog::live_columns;
 use quiver_types::decode::ColumnBuilder;
 use quiver_types::encoding::Encoding;
 use quiver_types::oids::shows_name;
-use quiver_types::{CastContext, CastStyle};
+use quiver_types::{CastStyle, from_text};
 use quiver_wire::backend::CopyFormat;
 use quiver_wire::recode;
 use std::collections::BTreeMap;
@@ -325,9 +323,7 @@ impl CopyIn {
                 }
             };
             let appended = match shows_name(&self.types[index]) {
-                true => self
-                    .oid_of(index, text)
-                    .and_then(|oid| self.builders[index].append_text(&oid, &self.style.input)),
+                true => self.append_named(index, text),
                 false => self.builders[index].append_text(text, &self.style.input),
             };
             appended.map_err(|error| self.at(error, self.line, &Part::Value(index, Some(bytes))))?;
@@ -336,17 +332,11 @@ impl CopyIn {
         Ok(())
     }
 
-    /// Resolves a name, or an array of names, for a column of an OID alias type such as regclass.
-    fn oid_of(&self, index: usize, text: &str) -> Result<String> {
-        let text = ScalarValue::Utf8(Some(text.to_owned()));
-        let ty = &self.types[index];
-        let found = cast_scalar(&text, &SqlType::Unknown, ty, CastContext::Assignment, &self.style)?;
-        let oids = match ty {
-            SqlType::Array(_) => SqlType::Array(Box::new(SqlType::Oid)),
-            _ => SqlType::Oid,
-        };
-        let digits = cast_scalar(&found, &oids, &SqlType::Text, CastContext::Explicit, &self.style)?;
-        Ok(digits.to_string())
+    /// Appends a value whose text may name objects of the catalog, as that of a regclass does.
+    fn append_named(&mut self, index: usize, text: &str) -> Result<()> {
+        let texts: ArrayRef = Arc::new(StringArray::from(vec![text]));
+        let value = from_text(&texts, &self.types[index], &self.style)?;
+        self.builders[index].append_from(&value, 0)
     }
 
     fn tuple(&mut self, last: bool) -> Result<bool> {

@@ -58,7 +58,7 @@ impl Described {
         }
         let types = backend::column_types(schema)?;
         let formats = spread_formats(asked, types.len(), "result formats but query has", "columns")?;
-        let shows_names = types.iter().any(quiver_types::oids::prints_names);
+        let shows_names = types.iter().any(quiver_types::oids::shows_name);
         let shape = Arc::new(Shape { types, formats, shows_names });
         if shape.types.len() <= COLUMNS_MAX {
             let (schema, asked, shape) = (schema.clone(), asked.to_vec(), shape.clone());

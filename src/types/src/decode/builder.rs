@@ -365,21 +365,22 @@ impl ColumnBuilder {
             let array = self.finish();
             // Only after an error, so that copying does not matter.
             for row in 0..rows {
-                self.append_from(&array, row);
+                self.append_from(&array, row).unwrap_or_else(|_| self.append_null());
             }
         }
     }
 
-    fn append_from(&mut self, array: &ArrayRef, row: usize) {
+    /// Appends a value of an array that has the builder's type.
+    pub fn append_from(&mut self, array: &ArrayRef, row: usize) -> Result<()> {
         use crate::encode::{ColumnEncoder, OutputStyle};
-        let mut bytes = Vec::new();
-        let encoded = match ColumnEncoder::new(&self.ty, array, &OutputStyle::default()) {
-            Ok(encoder) if !encoder.is_null(row) => encoder.binary(row, &mut bytes).is_ok(),
-            _ => false,
-        };
-        if !encoded || self.append_binary(&bytes).is_err() {
+        let (mut bytes, style) = (Vec::new(), OutputStyle::default());
+        let encoder = ColumnEncoder::new(&self.ty, array, &style)?;
+        if encoder.is_null(row) {
             self.append_null();
+            return Ok(());
         }
+        encoder.binary(row, &mut bytes)?;
+        self.append_binary(&bytes)
     }
 
     /// The type of its values.

@@ -15,12 +15,13 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::SqlType;
 use quiver_catalog::Database;
+use quiver_functions::quote_ident;
 use quiver_parser::{parse_expression, sql_type};
-use quiver_pg_catalog::dependencies::Site;
+use quiver_pg_catalog::dependencies::{Object, Site};
 use quiver_types::calendar::{DAY_US, Zone};
 use quiver_types::decode::{DateOrder, InputStyle};
-use quiver_types::oids::shows_name;
-use quiver_types::{CastStyle, from_text, to_text_array};
+use quiver_types::oids::contains_names;
+use quiver_types::{CastStyle, from_text, is_oid, to_text_array};
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -34,11 +35,6 @@ pub(super) type Texts = HashMap<Span, String>;
 /// Whether the value that a text stands for may change with the catalog or with the session.
 pub(super) fn may_change(ty: &SqlType) -> bool {
     matches!(ty.leaf(), SqlType::Enum(_) | SqlType::Record(_)) || quiver_functions::is_time(ty)
-}
-
-/// Whether a type is an array of `regclass` or one of its relatives.
-pub(super) fn lists_objects(ty: &SqlType) -> bool {
-    matches!(ty, SqlType::Array(_)) && shows_name(ty)
 }
 
 /// The constants whose enum labels have other names in the database `now`. `binder` has resolved the definition.
@@ -55,7 +51,8 @@ pub(super) fn with_renamed_labels(binder: &Binder, site: &Site, old: &Resolved, 
 }
 
 /// The constants of a new definition that depend on the session's time zone, clock, DateStyle or IntervalStyle, as texts that do
-/// not. An array of names gets the oids of its objects, so that it follows them without depending on them, as in PostgreSQL.
+/// not. An array or a row with names gets the oids of its objects, so that it follows them without depending on them, as in
+/// PostgreSQL.
 pub(super) fn without_session(binder: &Binder, site: &Site, written: &Resolved) -> Texts {
     let elsewhere = |time_zone, now_us, date_order, spreads_sign| CastStyle {
         input: InputStyle { time_zone, now_us, date_order, spreads_sign },
@@ -69,8 +66,8 @@ pub(super) fn without_session(binder: &Binder, site: &Site, written: &Resolved) 
     found(binder, (site, written, false), |text, ty| {
         let texts: ArrayRef = Arc::new(StringArray::from(vec![text]));
         let value = may_change(ty).then(|| from_text(&texts, ty, &binder.style).ok())??;
-        if lists_objects(ty) {
-            return Some(to_text_array(&value, ty, &CastStyle::utc()).ok()?.value(0).to_owned());
+        if contains_names(ty) {
+            return Some(to_text_array(&value, ty, &CastStyle::utc().portable()).ok()?.value(0).to_owned());
         }
         let is_same = |style: &CastStyle| from_text(&texts, ty, style).is_ok_and(|it| *it == *value);
         (!others.iter().all(is_same))
@@ -91,14 +88,18 @@ pub(super) fn with_casts(
     let name = match ty {
         SqlType::Bpchar(_) => "bpchar".to_owned(),
         SqlType::Bit(_) => "varbit".to_owned(),
+        ty if let SqlType::Record(row) = ty.leaf() => {
+            let (schema, name) = Object::of_type(&binder.database, row.oid?)?.name(&binder.database)?;
+            format!("{}.{}{}", quote_ident(schema), quote_ident(name), if ty.is_array() { "[]" } else { "" })
+        }
         ty => TypeNames::stable_name(ty),
     };
     let Ok(Expr::Cast { data_type, .. }) = parse_expression(&format!("NULL::{name}")) else { return None };
     let mut tree = definition.1.tree.clone();
     let _ = visit_expressions_mut(&mut tree, |expr| {
-        // The oids of an array are printed as names only under a cast to the built-in type, and not under one to a domain.
+        // As in PostgreSQL, an array of names has a cast to its built-in type below one to a domain.
         if let Expr::Cast { expr, data_type: written, .. } = expr
-            && (!lists_objects(ty) || sql_type(written).is_ok())
+            && (!is_oid(ty.leaf()) || !contains_names(ty) || sql_type(written).is_ok())
             && let Expr::Value(value) = crate::bind::expressions::bare(expr)
         {
             places.remove(&value.span);

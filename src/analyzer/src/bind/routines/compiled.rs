@@ -24,7 +24,7 @@ use quiver_functions::Function;
 use quiver_parser::ddl::TypeReference;
 use quiver_parser::plpgsql::{self, Action, Program, Slot, Sql, Step, Target};
 use quiver_parser::{Statement, parse};
-use quiver_types::oids::{prints_names, type_of_oid};
+use quiver_types::oids::{shows_name, type_of_oid};
 use quiver_types::{CastContext, from_datafusion};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -227,7 +227,7 @@ impl Compiler<'_> {
             }
             _ if is_among(&ZONED) => types.any(|ty| matches!(ty, SqlType::Timestamptz(_))),
             _ if is_among(&SESSION_FREE) => {
-                types.any(|ty| quiver_functions::is_time(&ty) || (name == "cast" && prints_names(&ty)))
+                types.any(|ty| quiver_functions::is_time(&ty) || (name == "cast" && shows_name(&ty)))
             }
             _ => true,
         }
