@@ -20,3 +20,11 @@ CREATE VIEW rows AS SELECT * FROM ROWS FROM (jsonb_to_recordset('[{"k": 1, "Orde
     jsonb_to_recordset('[{"l": 2}]') AS (l int)) WITH ORDINALITY x (k, o, l, n);
 SELECT * FROM rows;
 SELECT pg_get_viewdef('rows') !~ '(k|l)::';
+-- A built-in function is shown with its schema while the search path hides it.
+CREATE VIEW lowered AS SELECT lower(id::text) AS name FROM t;
+CREATE SCHEMA hiding;
+CREATE FUNCTION hiding.lower(text) RETURNS text LANGUAGE sql RETURN 'other';
+SET search_path = hiding, public;
+SELECT pg_get_viewdef('lowered') ~ 'pg_catalog\.lower';
+SET search_path = hiding, pg_catalog, public;
+SELECT pg_get_viewdef('lowered') ~ 'pg_catalog\.lower';

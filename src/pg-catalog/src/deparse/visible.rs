@@ -1,13 +1,15 @@
-//! Leaves out the schemas that a session does not need when it is shown a stored definition, as PostgreSQL does.
+//! Shows a stored definition with only the schemas that the session needs, as PostgreSQL does.
 
 use crate::CatalogNames;
 use crate::context::CatalogContext;
 use crate::context::names;
 use crate::context::names::{quote_ident, split_name};
 use crate::dependencies::type_of_routine;
+use crate::extensions::members::{self, Operand};
 use arrow::array::{ArrayRef, StringArray};
 use datafusion::sql::sqlparser::ast::{
-    self, ArrayElemTypeDef, DataType, Expr, ObjectName, Query, TableFactor, VisitMut, VisitorMut,
+    self, ArrayElemTypeDef, DataType, Expr, ObjectName, ObjectNamePart, Query, TableFactor, VisitMut,
+    VisitorMut,
 };
 use quiver_parser::{
     NamedConstant, Statement, folded, idents, parse_expression, sql_type, text_of, visit_named_constants,
@@ -100,6 +102,25 @@ impl Shortener<'_> {
         !is_function(name) && !found.is_empty() && found.iter().all(|it| Some(it.schema) == schema)
     }
 
+    /// Whether the search path has a function with the name of a built-in one in a schema that it names before `pg_catalog`.
+    fn hides_built_in(&self, name: &str) -> bool {
+        let (path, database) = (self.context.settings.search_path(), &self.context.database);
+        let before = &path[..path.iter().position(|it| it == "pg_catalog").unwrap_or(0)];
+        let schemas: Vec<u32> = before.iter().filter_map(|it| Some(database.schema_named(it)?.id)).collect();
+        !database.routines.along(&schemas, name).is_empty()
+            && is_function(name)
+            && members::of_function(name, Operand::Other).is_none()
+    }
+
+    /// Only calls of user-defined functions are stored with a schema, so a name may also have to gain one.
+    fn function(&self, name: &mut ObjectName) {
+        if matches!(&idents(name)[..], [own] if self.hides_built_in(&folded(own))) {
+            name.0.insert(0, ObjectNamePart::Identifier("pg_catalog".into()));
+        } else {
+            shorten(name, |schema, name| self.is_function_visible(schema, name));
+        }
+    }
+
     fn data_type(&self, ty: &mut DataType) {
         let find = |text: String| names::regtype(self.context, &text).ok().flatten();
         match ty {
@@ -127,9 +148,7 @@ impl VisitorMut for Shortener<'_> {
             TableFactor::Table { name, args: None, .. } => shorten(name, |schema, name| {
                 self.is_relation_visible(schema, name) && !self.with_names.iter().any(|it| it == name)
             }),
-            TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => {
-                shorten(name, |schema, name| self.is_function_visible(schema, name));
-            }
+            TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => self.function(name),
             _ => {}
         }
         ControlFlow::Continue(())
@@ -140,8 +159,8 @@ impl VisitorMut for Shortener<'_> {
             Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) => {
                 self.data_type(data_type)
             }
-            Expr::Function(call) => {
-                shorten(&mut call.name, |schema, name| self.is_function_visible(schema, name))
+            Expr::Function(call) if call.args != ast::FunctionArguments::None => {
+                self.function(&mut call.name)
             }
             _ => {}
         }
