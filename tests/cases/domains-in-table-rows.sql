@@ -70,6 +70,25 @@ DO $$ DECLARE r record; BEGIN SELECT * INTO r FROM t; SELECT -1, -1 INTO r.b, r.
 DO $$ DECLARE r record; BEGIN SELECT * INTO r FROM t; r.b := -1; r.a := NULL; END $$;
 DO $$ DECLARE r record; BEGIN SELECT a INTO r FROM t; SELECT a + 0 AS a INTO r FROM t; r.a := -1; END $$;
 
+-- So does a record from a statement that writes, or from the cursor of another routine.
+CREATE TABLE written (a positive, b int);
+CREATE FUNCTION opened() RETURNS refcursor LANGUAGE plpgsql AS $$ DECLARE c refcursor; BEGIN OPEN c FOR SELECT * FROM written; RETURN c; END $$;
+CREATE FUNCTION from_elsewhere(how text, n int) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE r record; c refcursor;
+BEGIN
+    CASE how
+        WHEN 'insert' THEN INSERT INTO written VALUES (1, 1) RETURNING * INTO r;
+        WHEN 'update' THEN FOR r IN UPDATE written SET b = 2 RETURNING b, a LOOP END LOOP;
+        WHEN 'with' THEN WITH added AS (INSERT INTO written VALUES (1, 3)) UPDATE written SET b = 4 WHERE b = 2 RETURNING a INTO r;
+        WHEN 'cursor' THEN c := opened(); FETCH c INTO r; CLOSE c;
+        WHEN 'delete' THEN DELETE FROM written WHERE b = 4 RETURNING a INTO r;
+    END CASE;
+    r.a := n;
+    RETURN 'accepted';
+EXCEPTION WHEN check_violation THEN RETURN 'refused';
+END $$;
+SELECT how, from_elsewhere(how, -1), from_elsewhere(how, 2) FROM unnest('{insert,update,with,cursor,delete}'::text[]) how;
+
 -- Rows of two queries differ only in their domains. The first call has none, because PostgreSQL keeps the plan of its assignment.
 CREATE FUNCTION of_either(n int) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE r record;

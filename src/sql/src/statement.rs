@@ -144,11 +144,11 @@ impl Analyzed {
             .is_some_and(|plan| matches!(plan.bound, Bound::Query(_)) && !plan.locked.is_empty())
     }
 
-    /// The domain of each of the first columns of a query. The list is empty if no column has one.
+    /// The domain of each of the first columns of the result. The list is empty if no column has one.
     pub(crate) fn column_domains(&self) -> Vec<Option<u32>> {
         let plan = self.plan.lock();
-        match plan.as_ref().map(|plan| &plan.bound) {
-            Some(Bound::Query(query)) if query.domains.iter().any(Option::is_some) => query.domains.clone(),
+        match plan.as_ref().map(|plan| plan.bound.domains()) {
+            Some(domains) if domains.iter().any(Option::is_some) => domains.to_vec(),
             _ => Vec::new(),
         }
     }

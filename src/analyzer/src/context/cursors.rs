@@ -79,6 +79,8 @@ pub struct OpenCursor {
     pub locked: Option<Arc<CursorRows>>,
     /// The record type of the rows.
     pub ty: Arc<SqlType>,
+    /// The domain of each of the first columns, for the checks of the routine that fetches a row.
+    pub domains: Vec<Option<u32>>,
     /// The current row, from 1. The positions before the first row and after the last count too.
     pub position: usize,
     /// Whether it can move backward.

@@ -19,6 +19,8 @@ use std::sync::Arc;
 pub(crate) struct Returning {
     /// The result columns, as described to the client.
     pub schema: SchemaRef,
+    /// The domain of each result column that has one.
+    pub domains: Vec<Option<u32>>,
     exprs: Vec<RowExpr>,
     /// The columns that it is evaluated over.
     pub input: DFSchemaRef,
@@ -43,8 +45,9 @@ impl Returning {
                 Ok(of_expression(output.field(&ty), &output.value))
             })
             .collect::<Result<Vec<_>>>()?;
+        let domains = outputs.iter().map(|output| output.domain).collect();
         let exprs = outputs.into_iter().map(|output| RowExpr::new(output.value)).collect();
-        Ok(Returning { schema: Arc::new(Schema::new(fields)), exprs, input: input.clone() })
+        Ok(Returning { schema: Arc::new(Schema::new(fields)), domains, exprs, input: input.clone() })
     }
 
     pub(super) fn has_subquery(&self) -> bool {

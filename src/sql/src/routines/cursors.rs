@@ -82,6 +82,7 @@ impl Frame<'_> {
             cursors.unnamed += 1;
             format!("<unnamed portal {}>", cursors.unnamed)
         });
+        let domains = result.domains();
         let ResultRows { ty, rest, locked, .. } = result;
         let (scrolls, is_of_loop) = (opening == Opening::Scroll, opening == Opening::Loop);
         let mut cursor = OpenCursor {
@@ -92,6 +93,7 @@ impl Frame<'_> {
             rest,
             locked,
             ty,
+            domains,
             position: 0,
             scrolls,
             is_of_loop,
@@ -185,6 +187,9 @@ impl Frame<'_> {
             (Movement::Backward, _) => cursor.position + count.min(0).unsigned_abs() as usize,
         };
         self.load(&name, wanted).await?;
+        // Another routine may have opened the cursor.
+        let (ty, domains) = self.with_cursor(&name, |it| Ok((it.ty.clone(), it.domains.clone())))?;
+        self.compiled.record_checks.note(&ty, domains);
         let row;
         (self.row_count, row) =
             self.with_cursor(&name, |cursor| match advance(cursor, movement, count.into())? {

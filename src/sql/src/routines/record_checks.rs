@@ -27,10 +27,11 @@ pub(super) struct RecordChecks {
 }
 
 impl RecordChecks {
-    /// Notes the domains of a statement that has just been analysed.
+    /// Notes the domains of a statement that has just been analysed, or from whose cursor a row is fetched.
     pub(super) fn note(&mut self, row_type: &Arc<SqlType>, domains: Domains) {
         if !domains.is_empty() {
-            self.queries.retain(|(ty, _)| ty.strong_count() > 0);
+            self.queries
+                .retain(|(ty, _)| ty.strong_count() > 0 && !std::ptr::eq(ty.as_ptr(), Arc::as_ptr(row_type)));
             self.queries.push((Arc::downgrade(row_type), domains));
         }
     }

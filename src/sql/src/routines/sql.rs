@@ -167,6 +167,10 @@ pub(super) struct ResultRows {
 }
 
 impl ResultRows {
+    pub(super) fn domains(&self) -> Vec<Option<u32>> {
+        self.statement.analyzed.column_domains()
+    }
+
     /// The columns, if the statement returns rows.
     pub(super) fn columns(&self) -> Option<SchemaRef> {
         self.statement.analyzed.columns.clone()

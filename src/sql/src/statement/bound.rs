@@ -53,6 +53,18 @@ impl Bound {
         }
     }
 
+    /// The domain of each of the first columns of the result.
+    pub(super) fn domains(&self) -> &[Option<u32>] {
+        let returning = match self {
+            Bound::Query(query) => return &query.domains,
+            Bound::With(with) => return with.main.domains(),
+            Bound::Insert(insert) => &insert.returning,
+            Bound::Change(change) => &change.returning,
+            Bound::Merge(_) | Bound::Call(_) | Bound::Explain(..) => return &[],
+        };
+        returning.as_ref().map(|it| it.domains.as_slice()).unwrap_or_default()
+    }
+
     /// The target of a single write whose rows come from a query.
     pub(super) fn reading_write(&self) -> Option<&Table> {
         match self {

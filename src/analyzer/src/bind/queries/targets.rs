@@ -39,7 +39,8 @@ pub struct Output {
     /// The column's value.
     pub value: Expr,
     pub(in crate::bind) collation: Derivation,
-    domain: Option<u32>,
+    /// The oid of the column's type if that is a domain or an array of one.
+    pub domain: Option<u32>,
 }
 
 impl Output {
