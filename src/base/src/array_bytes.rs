@@ -22,6 +22,9 @@ pub fn array_bytes(array: &dyn Array) -> usize {
     match array.data_type() {
         DataType::Utf8 => nulls + of_values(array.as_string::<i32>().value_offsets()),
         DataType::Binary => nulls + of_values(array.as_binary::<i32>().value_offsets()),
+        DataType::Boolean => nulls + array.len().div_ceil(8),
+        DataType::FixedSizeBinary(width) => nulls + array.len() * *width as usize,
+        DataType::FixedSizeList(..) => nulls + array_bytes(array.as_fixed_size_list().values()),
         DataType::LargeBinary => {
             let offsets = array.as_binary::<i64>().value_offsets();
             nulls + size_of_val(offsets) + (offsets[array.len()] - offsets[0]) as usize
@@ -72,11 +75,17 @@ pub fn with_compact_views(batch: &RecordBatch) -> Result<RecordBatch> {
 #[allow(clippy::unwrap_used)] // tests
 mod tests {
     use super::*;
-    use arrow::array::{BinaryArray, BooleanArray, Int64Array, StringArray};
+    use arrow::array::{
+        BinaryArray, BooleanArray, FixedSizeBinaryArray, FixedSizeListArray, Int64Array, StringArray,
+    };
+    use arrow::datatypes::Float32Type;
 
     #[test]
     fn bytes_are_those_of_the_slice() {
-        let arrays: [ArrayRef; 4] = [
+        let vectors = [1.0, 2.0, 3.0, 4.0].map(|item| Some([Some(item); 3]));
+        let arrays: [ArrayRef; 6] = [
+            Arc::new(FixedSizeListArray::from_iter_primitive::<Float32Type, _, _>(vectors, 3)),
+            Arc::new(FixedSizeBinaryArray::try_from_iter([[7; 16]; 4].into_iter()).unwrap()),
             Arc::new(Int64Array::from_iter([Some(1), None, Some(3), Some(4)])),
             Arc::new(StringArray::from_iter([Some("one"), None, Some("three"), Some("four")])),
             Arc::new(BinaryArray::from_iter_values([b"a".as_slice(), b"bcd", b"", b"ef"])),
