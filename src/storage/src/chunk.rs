@@ -13,13 +13,12 @@ use crate::chunk::code_cache::{CodeCache, ColumnCodes};
 use crate::chunk::computed_cache::ComputedCache;
 use crate::chunk::lookups::ChunkLookups;
 use crate::chunk::texts::ChunkTexts;
-use crate::columns::few_rows;
-use crate::columns::few_rows::FEW_ROWS;
+use crate::columns::take::joined;
 use crate::columns::{ColumnIds, column_ids, conform, definition};
 use crate::expiry::ExpiryCache;
 use crate::rows::RowBatch;
 use crate::{KeyDef, TableLayout};
-use arrow::array::{Array, ArrayRef, MutableArrayData, make_array};
+use arrow::array::{Array, ArrayRef};
 use arrow::datatypes::{FieldRef, SchemaRef};
 use inherited::InheritedColumn;
 use key_cache::{HashedKeys, KeyCache};
@@ -277,24 +276,9 @@ pub(crate) fn gather(parts: &[(&Chunk, Range<usize>)]) -> Result<(RowBatch, Born
     let schema = parts[0].0.schema.clone();
     let batches: Vec<Arc<RowBatch>> = parts.iter().map(|(chunk, _)| chunk.rows()).collect();
     let total = parts.iter().map(|(_, range)| range.len()).sum();
-    let columns = (0..schema.fields().len())
-        .map(|at| {
-            if total <= FEW_ROWS {
-                let own = batches.iter().zip(parts);
-                let own: Vec<_> =
-                    own.map(|(rows, (_, range))| (rows.batch.column(at), range.clone())).collect();
-                if let Some(array) = few_rows::joined(schema.field(at).data_type(), &own) {
-                    return Ok(array);
-                }
-            }
-            let data: Vec<_> = batches.iter().map(|rows| rows.batch.column(at).to_data()).collect();
-            let mut joined = MutableArrayData::new(data.iter().collect(), false, total);
-            for (source, (_, range)) in parts.iter().enumerate() {
-                joined.try_extend(source, range.start, range.end)?;
-            }
-            Ok(make_array(joined.freeze()))
-        })
-        .collect::<Result<Vec<_>>>()?;
+    let runs: Vec<_> = parts.iter().map(|(_, range)| range.clone()).enumerate().collect();
+    let column = |at| joined(&batches.iter().map(|rows| &**rows.batch.column(at)).collect::<Vec<_>>(), &runs);
+    let columns = (0..schema.fields().len()).map(column).collect::<Result<Vec<_>>>()?;
     let row_ids = parts.iter().flat_map(|(chunk, range)| chunk.row_ids()[range.clone()].iter().copied());
     let row_ids: Vec<RowId> = row_ids.collect();
     let born = parts.iter().flat_map(|(chunk, range)| range.clone().map(|row| chunk.born.at(row)));

@@ -138,8 +138,8 @@ impl Snapshot {
     pub(crate) fn new(version: &Version, read_ts: Timestamp, own: Option<TxnId>) -> Arc<Snapshot> {
         let old = version.segments.iter().filter(|sealed| sealed.meta().oldest_ts() <= read_ts);
         let recent = version.memtable.chunks().iter().filter(|entry| entry.chunk.born().at(0) <= read_ts);
-        let mut parts: Vec<Part> =
-            old.cloned().map(Part::Segment).chain(recent.cloned().map(Part::Memory)).collect();
+        let mut parts = Vec::with_capacity(version.segments.len() + version.memtable.chunks().len());
+        parts.extend(old.cloned().map(Part::Segment).chain(recent.cloned().map(Part::Memory)));
         let mut hidden = OwnDeletes::default();
         if let Some(staged) = own.and_then(|txn| version.staged.get(&txn)) {
             parts.extend(staged.segments.iter().cloned().map(Part::Segment));

@@ -2,6 +2,7 @@
 //! long as the copy.
 
 use super::batch_of;
+use super::few_rows::{self, FEW_ROWS, Run};
 use arrow::array::{Array, ArrayRef, MutableArrayData, RecordBatch, UInt32Array, make_array};
 use arrow::datatypes::DataType;
 use quiver_base::{Error, Result};
@@ -11,16 +12,11 @@ pub fn take_values(column: &dyn Array, rows: &UInt32Array) -> Result<ArrayRef> {
     if !matches!(column.data_type(), DataType::FixedSizeList(..)) || rows.null_count() > 0 {
         return Ok(arrow::compute::take(column, rows, None)?);
     }
-    let data = column.to_data();
-    let mut taken = MutableArrayData::new(vec![&data], false, rows.len());
-    for run in rows.values().chunk_by(|row, next| next.checked_sub(*row) == Some(1)) {
-        let first = run[0] as usize;
-        if first + run.len() > column.len() {
-            return Err(Error::internal("a row is taken from beyond the end of its column"));
-        }
-        taken.try_extend(0, first, first + run.len())?;
+    if rows.values().iter().any(|row| *row as usize >= column.len()) {
+        return Err(Error::internal("a row is taken from beyond the end of its column"));
     }
-    Ok(make_array(taken.freeze()))
+    let runs = rows.values().chunk_by(|row, next| next.checked_sub(*row) == Some(1));
+    joined(&[column], &runs.map(|run| (0, run[0] as usize..run[0] as usize + run.len())).collect::<Vec<_>>())
 }
 
 /// The rows of a batch at some positions.
@@ -31,11 +27,23 @@ pub fn take_batch(batch: &RecordBatch, rows: &UInt32Array) -> Result<RecordBatch
 
 /// Values of several arrays of one type. Each entry of `order` is the number of an array and a position in it.
 pub(crate) fn spliced(arrays: &[ArrayRef], order: &[(usize, usize)]) -> Result<ArrayRef> {
+    let runs = order.chunk_by(|(array, row), next| *next == (*array, row + 1));
+    let runs: Vec<Run> = runs.map(|run| (run[0].0, run[0].1..run[0].1 + run.len())).collect();
+    joined(&arrays.iter().map(AsRef::as_ref).collect::<Vec<_>>(), &runs)
+}
+
+/// Concatenates runs of several arrays of one type.
+pub(crate) fn joined(arrays: &[&dyn Array], runs: &[Run]) -> Result<ArrayRef> {
+    let rows = runs.iter().map(|(_, range)| range.len()).sum();
+    if rows <= FEW_ROWS
+        && let Some(values) = few_rows::joined(arrays, runs, rows)
+    {
+        return Ok(values);
+    }
     let data: Vec<_> = arrays.iter().map(|array| array.to_data()).collect();
-    let mut values = MutableArrayData::new(data.iter().collect(), false, order.len());
-    for run in order.chunk_by(|(array, row), next| *next == (*array, row + 1)) {
-        let (array, first) = run[0];
-        values.try_extend(array, first, first + run.len())?;
+    let mut values = MutableArrayData::new(data.iter().collect(), false, rows);
+    for (array, range) in runs {
+        values.try_extend(*array, range.start, range.end)?;
     }
     Ok(make_array(values.freeze()))
 }

@@ -1,17 +1,17 @@
 //! The compact encoding of rows in the log: the id and type of each column, followed by the values of each column in turn. For a
 //! few rows it takes a tenth of the bytes and time of an Arrow IPC stream, whose schema would be longer than the rows.
 
-use crate::columns::few_rows;
+use crate::columns::few_rows::{self, fixed_bytes, fixed_width};
 use crate::columns::{batch_of, column_id};
 use crate::frame::Reader;
-use arrow::array::{Array, ArrayData, ArrayRef, AsArray, make_array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer};
 use arrow::datatypes::{DataType, Field, IntervalUnit, Schema, SchemaRef, TimeUnit};
 use arrow::record_batch::RecordBatch;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 use quiver_base::{Error, FIELD_ID_KEY, Result, SqlType};
-use std::cell::RefCell;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// The bytes that describe a column: its id, its type number and the type's parameter.
 const COLUMN_BYTES: usize = 2 + 1 + 4;
@@ -115,22 +115,10 @@ pub(crate) fn put_rows(out: &mut Vec<u8>, batch: &RecordBatch) -> Result<()> {
     Ok(())
 }
 
-/// The size in bytes of each value of a fixed-width type.
-fn width(ty: &DataType) -> Option<usize> {
-    match ty {
-        DataType::FixedSizeBinary(width) => usize::try_from(*width).ok(),
-        ty => ty.primitive_width(),
-    }
-}
-
 fn put_values(out: &mut Vec<u8>, column: &ArrayRef) -> Result<()> {
     if let Some(values) = column.as_boolean_opt() {
         out.extend_from_slice(&values.values().sliced());
         return Ok(());
-    }
-    if let Some(lists) = column.as_fixed_size_list_opt() {
-        let length = lists.value_length() as usize;
-        return put_values(out, &lists.values().slice(lists.value_offset(0) as usize, lists.len() * length));
     }
     let (offsets, bytes) = match column.data_type() {
         DataType::Utf8 => {
@@ -142,9 +130,9 @@ fn put_values(out: &mut Vec<u8>, column: &ArrayRef) -> Result<()> {
             (values.value_offsets(), values.value_data())
         }
         ty => {
-            let width = width(ty).ok_or_else(|| Error::internal(format!("{ty} has no fixed length")))?;
-            let data = column.to_data();
-            out.extend_from_slice(&data.buffers()[0][data.offset() * width..][..data.len() * width]);
+            let bytes =
+                fixed_bytes(column).ok_or_else(|| Error::internal(format!("{ty} has no fixed length")))?;
+            out.extend_from_slice(bytes);
             return Ok(());
         }
     };
@@ -168,7 +156,7 @@ pub(crate) fn take_rows(reader: &mut Reader<'_>, rows: usize) -> Result<RecordBa
 fn take_column(reader: &mut Reader<'_>, ty: &DataType, rows: usize) -> Result<ArrayRef> {
     let nulls = match reader.bytes(1)? {
         [0] => None,
-        _ => Some(NullBuffer::new(BooleanBuffer::new(bits(reader, rows)?, 0, rows))),
+        _ => Some(NullBuffer::new(bits(reader, rows)?)),
     };
     match ty {
         DataType::Utf8 | DataType::Binary => {
@@ -176,19 +164,11 @@ fn take_column(reader: &mut Reader<'_>, ty: &DataType, rows: usize) -> Result<Ar
             few_rows::of_texts(ty, ends, bytes, nulls)
                 .ok_or_else(|| Error::corrupt("row batch: invalid text data"))
         }
-        ty if let Some(width) = ty.primitive_width() => {
-            let bytes = reader.bytes(rows.saturating_mul(width))?;
-            match few_rows::of_bytes(ty, bytes, nulls.clone()) {
-                Some(array) => Ok(array),
-                None => {
-                    let data = ArrayData::builder(ty.clone()).len(rows).add_buffer(Buffer::from(bytes));
-                    Ok(make_array(data.nulls(nulls).build().map_err(broken)?))
-                }
-            }
-        }
+        DataType::Boolean => Ok(Arc::new(BooleanArray::new(bits(reader, rows)?, nulls))),
         ty => {
-            let data = take_values(reader, ty, rows)?.into_builder().nulls(nulls);
-            Ok(make_array(data.build().map_err(broken)?))
+            let invalid = || Error::corrupt(format!("row batch: {ty}"));
+            let bytes = reader.bytes(rows.saturating_mul(fixed_width(ty).ok_or_else(invalid)?))?;
+            few_rows::of_bytes(ty, Buffer::from(bytes), nulls).ok_or_else(invalid)
         }
     }
 }
@@ -202,56 +182,36 @@ fn take_texts<'a>(reader: &mut Reader<'a>, rows: usize) -> Result<(Vec<i32>, &'a
     Ok((ends, reader.bytes(bytes)?))
 }
 
-fn bits(reader: &mut Reader<'_>, rows: usize) -> Result<Buffer> {
-    Ok(Buffer::from(reader.bytes(rows.div_ceil(8))?))
+fn bits(reader: &mut Reader<'_>, rows: usize) -> Result<BooleanBuffer> {
+    Ok(BooleanBuffer::new(Buffer::from(reader.bytes(rows.div_ceil(8))?), 0, rows))
 }
 
-fn take_values(reader: &mut Reader<'_>, ty: &DataType, rows: usize) -> Result<ArrayData> {
-    let data = ArrayData::builder(ty.clone()).len(rows);
-    let data = match ty {
-        DataType::Boolean => data.add_buffer(bits(reader, rows)?),
-        DataType::FixedSizeList(item, length) => {
-            data.add_child_data(take_values(reader, item.data_type(), rows.saturating_mul(*length as usize))?)
-        }
-        ty => {
-            let width = width(ty).ok_or_else(|| Error::corrupt(format!("row batch: {ty}")))?;
-            data.add_buffer(Buffer::from(reader.bytes(rows.saturating_mul(width))?))
-        }
-    };
-    data.build().map_err(broken)
-}
+/// The number of decoded schemas that are cached.
+const SCHEMAS_MAX: usize = 1_024;
 
-fn broken(cause: arrow::error::ArrowError) -> Error {
-    Error::corrupt(format!("row batch: {cause}"))
-}
-
-/// The number of decoded schemas that each thread caches. Consecutive log entries usually have the same schema.
-const SCHEMAS_MAX: usize = 256;
-
-thread_local! {
-    static SCHEMAS: RefCell<HashMap<Box<[u8]>, SchemaRef>> = RefCell::default();
-}
+/// All threads share the schemas, because any session's thread may apply an entry. The chunks of a table then have the same
+/// schema object, and need not compare their fields before they are merged.
+static SCHEMAS: LazyLock<Mutex<HashMap<Box<[u8]>, SchemaRef>>> = LazyLock::new(Mutex::default);
 
 fn schema_of(description: &[u8]) -> Result<SchemaRef> {
-    SCHEMAS.with_borrow_mut(|known| {
-        if let Some(schema) = known.get(description) {
-            return Ok(schema.clone());
-        }
-        let field = |column: &[u8; COLUMN_BYTES]| {
-            let [low, high, number, detail @ ..] = *column;
-            let ty = type_of(number, u32::from_le_bytes(detail));
-            let ty = ty.ok_or_else(|| Error::unsupported(format!("a column of type {number} in the log")))?;
-            let id = u16::from_le_bytes([low, high]).to_string();
-            Ok(Field::new(&id, ty, true).with_metadata([(FIELD_ID_KEY.to_owned(), id)].into()))
-        };
-        let fields = description.as_chunks().0.iter().map(field).collect::<Result<Vec<_>>>()?;
-        let schema = Arc::new(Schema::new(fields));
-        if known.len() >= SCHEMAS_MAX {
-            known.clear();
-        }
-        known.insert(description.into(), schema.clone());
-        Ok(schema)
-    })
+    let mut known = SCHEMAS.lock();
+    if let Some(schema) = known.get(description) {
+        return Ok(schema.clone());
+    }
+    let field = |column: &[u8; COLUMN_BYTES]| {
+        let [low, high, number, detail @ ..] = *column;
+        let ty = type_of(number, u32::from_le_bytes(detail));
+        let ty = ty.ok_or_else(|| Error::unsupported(format!("a column of type {number} in the log")))?;
+        let id = u16::from_le_bytes([low, high]).to_string();
+        Ok(Field::new(&id, ty, true).with_metadata([(FIELD_ID_KEY.to_owned(), id)].into()))
+    };
+    let fields = description.as_chunks().0.iter().map(field).collect::<Result<Vec<_>>>()?;
+    let schema = Arc::new(Schema::new(fields));
+    if known.len() >= SCHEMAS_MAX {
+        known.clear();
+    }
+    known.insert(description.into(), schema.clone());
+    Ok(schema)
 }
 
 #[cfg(test)]
@@ -261,9 +221,8 @@ mod tests {
     use crate::frame::Format;
     use crate::testing::column;
     use arrow::array::{
-        BinaryArray, BooleanArray, Decimal128Array, FixedSizeBinaryArray, FixedSizeListArray, Float16Array,
-        Int32Array, Int64Array, IntervalMonthDayNanoArray, StringArray, TimestampMicrosecondArray,
-        new_null_array,
+        BinaryArray, Decimal128Array, FixedSizeBinaryArray, FixedSizeListArray, Float16Array, Int32Array,
+        Int64Array, IntervalMonthDayNanoArray, StringArray, TimestampMicrosecondArray, new_null_array,
     };
     use arrow::compute::concat;
     use arrow::datatypes::{Float32Type, IntervalMonthDayNano};

@@ -8,6 +8,7 @@
 //! its own, with the rows that do not inherit it.
 
 use super::{RowBatch, ShardWrite};
+use crate::columns::few_rows::{fixed_bytes, value_bytes, zeros};
 use crate::columns::take::{spliced, take_batch};
 use crate::columns::{batch_of, column_id};
 use crate::frame::{Format, put_block};
@@ -38,18 +39,13 @@ pub(crate) struct InheritedValue {
 pub(crate) fn checksum(values: &dyn Array, row: usize) -> u32 {
     let items = match values.data_type() {
         _ if values.is_null(row) => return 0,
-        DataType::Utf8 => return crc32c::crc32c(values.as_string::<i32>().value(row).as_bytes()),
-        DataType::Binary => return crc32c::crc32c(values.as_binary::<i32>().value(row)),
+        _ if let Some(bytes) = value_bytes(values, row) => return crc32c::crc32c(bytes),
         DataType::List(_) => values.as_list::<i32>().value(row),
         DataType::FixedSizeList(..) => values.as_fixed_size_list().value(row),
-        ty if ty.is_floating() => values.slice(row, 1),
         _ => return 0,
     };
-    match items.data_type().primitive_width().filter(|_| items.null_count() == 0) {
-        Some(width) => {
-            let data = items.to_data();
-            crc32c::crc32c(&data.buffers()[0][data.offset() * width..][..data.len() * width])
-        }
+    match fixed_bytes(&items).filter(|_| items.data_type().is_primitive() && items.null_count() == 0) {
+        Some(bytes) => crc32c::crc32c(bytes),
         None => (0..items.len())
             .fold(0, |sum, at| crc32c::crc32c_append(sum, &checksum(&items, at).to_le_bytes())),
     }
@@ -127,7 +123,11 @@ fn split_batch(
         }
         let (positions, row_ids): (Vec<u32>, Vec<RowId>) =
             (0u32..).zip(rows.row_ids.iter().copied()).filter(|(_, row)| !is_omitted(row)).unzip();
-        let batch = take_batch(&rows.batch.project(&[place])?, &UInt32Array::from(positions))?;
+        let column = rows.batch.project(&[place])?;
+        let batch = match positions.is_empty() {
+            true => column.slice(0, 0),
+            false => take_batch(&column, &UInt32Array::from(positions))?,
+        };
         out.push(Arc::new(RowBatch { batch, row_ids }));
         separate.push(place);
     }
@@ -157,11 +157,19 @@ fn join_batch(batches: &mut impl Iterator<Item = Arc<RowBatch>>, places: &[usize
 /// Extends the only column of `own` to all of `rows`.
 fn with_placeholders(own: &RowBatch, rows: &[RowId]) -> Result<ArrayRef> {
     let values = own.batch.column(0);
-    // A NULL would change the schema of a column that is NOT NULL, and chunks with different schemas are never concatenated.
-    let placeholder = make_array(without_nulls(ArrayData::new_null(values.data_type(), 1))?);
+    if values.is_empty() {
+        return placeholders(values.data_type(), rows.len());
+    }
+    let placeholder = placeholders(values.data_type(), 1)?;
     let mut own_rows = own.row_ids.iter().enumerate().peekable();
     let source = |row: &RowId| own_rows.next_if(|(_, own)| *own == row).map_or((1, 0), |(at, _)| (0, at));
     spliced(&[values.clone(), placeholder], &rows.iter().map(source).collect::<Vec<_>>())
+}
+
+/// Zeros or empty values. A NULL would change the schema of a column that is NOT NULL, and chunks with different schemas are
+/// never concatenated.
+fn placeholders(ty: &DataType, rows: usize) -> Result<ArrayRef> {
+    zeros(ty, rows).map_or_else(|| Ok(make_array(without_nulls(ArrayData::new_null(ty, rows))?)), Ok)
 }
 
 /// Turns the NULLs of a new array into zeros or empty values.

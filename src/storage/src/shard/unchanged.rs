@@ -6,6 +6,7 @@
 use super::Shard;
 use crate::chunk::inherited::{ValueSource, Verification, fetch};
 use crate::columns::column_id;
+use crate::columns::few_rows::value_bytes;
 use crate::rows::logged::{InheritedValue, checksum};
 use crate::version::Version;
 use crate::{ColumnDef, LoggedWrite, ShardWrite, TableLayout};
@@ -89,8 +90,7 @@ fn unchanged(
     let has_fixed_size = matches!(values.data_type(), DataType::FixedSizeList(..));
     let inherited = candidates.iter().zip(&old.places).filter_map(|((row, value, _), (array, position))| {
         let extra_bytes = if has_fixed_size { 0 } else { u32::try_from(array_bytes(value)).ok()? };
-        let is_equal = old.arrays[*array].slice(*position, 1).to_data() == value.to_data();
-        is_equal.then_some(InheritedValue {
+        is_same(value, &old.arrays[*array], *position).then(|| InheritedValue {
             column: column.id,
             row: row.row,
             origin: row.origin,
@@ -99,6 +99,14 @@ fn unchanged(
         })
     });
     Ok(inherited.collect())
+}
+
+/// Whether the only value of an array, which is not NULL, equals one of `others`.
+fn is_same(value: &ArrayRef, others: &ArrayRef, position: usize) -> bool {
+    match value_bytes(value, 0).zip(value_bytes(others, position)) {
+        Some((own, other)) => others.is_valid(position) && own == other,
+        None => others.slice(position, 1).to_data() == value.to_data(),
+    }
 }
 
 /// Whether the values of a column are long on average, and of a type that `ALTER TABLE` and `ALTER TYPE` never convert in place.
