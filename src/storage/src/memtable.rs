@@ -115,23 +115,16 @@ impl Memtable {
         }
     }
 
-    /// The index of the first of the newest chunks to merge. A chunk is included if it has no more rows than all newer ones
-    /// together.
+    /// The index of the first of the newest chunks to merge.
     fn joined_from(&self) -> usize {
-        let mut from = self.chunks.len();
-        let (mut rows, mut bytes) = (0, 0);
-        for pair in self.chunks.windows(2).rev() {
-            let [older, newer] = [&pair[0].chunk, &pair[1].chunk];
-            (rows, bytes) = (rows + newer.len(), bytes + newer.bytes());
-            from -= 1;
-            let all_rows = rows + older.len();
-            let bytes_max = if all_rows <= FEW_ROWS { FEW_ROWS_BYTES_MAX } else { CHUNK_BYTES_MAX };
-            let small = all_rows <= CHUNK_ROWS_MAX && bytes + older.bytes() <= bytes_max;
-            if older.len() > rows || !small || !older.has_columns_of(newer) {
-                return from;
-            }
-        }
-        0
+        let Some((newest, older)) = self.chunks.split_last() else { return 0 };
+        let merged = merged_with(older, newest.chunk.len(), newest.chunk.bytes());
+        older.len() - merged.take_while(|chunk| chunk.has_columns_of(&newest.chunk)).count()
+    }
+
+    /// The most bytes of earlier rows that are copied if a chunk of this size is appended.
+    pub(crate) fn bytes_merged_with(&self, rows: usize, bytes: usize) -> usize {
+        merged_with(&self.chunks, rows, bytes).map(Chunk::bytes).sum()
     }
 
     /// Adjacent chunks that are worth merging in the background, though not while their writer waits.
@@ -206,6 +199,17 @@ impl Memtable {
         self.memtable_indexes.forget(self.numbers().start);
         taken
     }
+}
+
+/// The last of `chunks` that are small enough to be merged with a new chunk, newest first. A chunk is included if it has no more
+/// rows than all newer ones together.
+fn merged_with(chunks: &[MemChunk], mut rows: usize, mut bytes: usize) -> impl Iterator<Item = &Chunk> {
+    chunks.iter().rev().map(|entry| &*entry.chunk).take_while(move |older| {
+        let is_smaller = older.len() <= rows;
+        (rows, bytes) = (rows + older.len(), bytes + older.bytes());
+        let bytes_max = if rows <= FEW_ROWS { FEW_ROWS_BYTES_MAX } else { CHUNK_BYTES_MAX };
+        is_smaller && rows <= CHUNK_ROWS_MAX && bytes <= bytes_max
+    })
 }
 
 /// Merges chunks in one step, so that each row is copied only once.

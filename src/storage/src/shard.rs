@@ -145,20 +145,22 @@ impl Shard {
     /// that it has staged become visible too.
     pub fn commit(&self, ts: Timestamp, write: impl Into<LoggedWrite>, staged: Option<TxnId>) {
         let write = write.into();
+        let bytes = arriving_bytes(&write.write, &write.inherited);
         let commit = |version: &mut Version| version.commit(ts, &write, staged, &self.env);
-        match staged {
-            None => self.change(commit),
-            // Staged rows are moved rather than copied, because there may not be enough memory for two copies.
-            Some(_) => self.change_in_place(commit),
+        // Staged rows are moved rather than copied, because there may not be enough memory for two copies.
+        let is_in_place = staged.is_some() || self.version.read().commits_quickly(&write.write, bytes);
+        match is_in_place {
+            true => self.change_in_place(commit),
+            false => self.change(commit),
         }
-        self.note_arrival(&write.write, &write.inherited);
+        self.note_arrival(bytes);
     }
 
     /// Keeps a part of a large transaction, invisible to others until its commit.
     pub fn stage(&self, txn: TxnId, write: impl Into<LoggedWrite>) {
         let write = write.into();
         self.change_in_place(|version| version.stage(txn, &write, &self.env));
-        self.note_arrival(&write.write, &write.inherited);
+        self.note_arrival(arriving_bytes(&write.write, &write.inherited));
     }
 
     /// Drops what a transaction staged.
@@ -505,9 +507,7 @@ impl Shard {
         }
     }
 
-    fn note_arrival(&self, write: &ShardWrite, inherited: &[InheritedValue]) {
-        let logged = write.inserts.iter().map(|rows| batch_bytes(&rows.batch));
-        let bytes = logged.chain(inherited.iter().map(|value| value.extra_bytes as usize)).sum();
+    fn note_arrival(&self, bytes: usize) {
         self.arrivals.lock().note(bytes, Instant::now());
     }
 
@@ -529,6 +529,12 @@ impl Shard {
         memory.resize_unchecked(self.version.read().delete_bytes());
         result
     }
+}
+
+/// The memory that the rows of a write take once they have their inherited values.
+fn arriving_bytes(write: &ShardWrite, inherited: &[InheritedValue]) -> usize {
+    let logged = write.inserts.iter().map(|rows| batch_bytes(&rows.batch));
+    logged.chain(inherited.iter().map(|value| value.extra_bytes as usize)).sum()
 }
 
 #[cfg(test)]

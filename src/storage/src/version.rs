@@ -1,4 +1,4 @@
-//! The contents of a shard at one log position: an immutable value that snapshots share and that apply replaces.
+//! The contents of a shard at one log position. A change copies whatever a snapshot or a job still holds.
 
 pub(crate) mod gc;
 mod inheritance;
@@ -9,9 +9,10 @@ pub(crate) mod sealed;
 pub(crate) mod tombstones;
 
 use crate::chunk::{Born, Chunk};
+use crate::columns::few_rows::FEW_ROWS;
 use crate::memtable::Memtable;
 use crate::rows::RowBatch;
-use crate::{LoggedWrite, StorageEnv};
+use crate::{LoggedWrite, ShardWrite, StorageEnv};
 use inheritance::InheritingCommits;
 use quiver_base::{Result, RowId, SegmentId, Timestamp, TxnId};
 use roaring::RoaringTreemap;
@@ -19,6 +20,9 @@ use sealed::Sealed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tombstones::Tombstones;
+
+/// The most bytes of rows that a commit copies while readers wait.
+const QUICK_COMMIT_BYTES: usize = 32 << 10;
 
 /// Everything that apply changes. A clone shares what did not change.
 #[derive(Clone, Debug, Default)]
@@ -96,6 +100,18 @@ impl Version {
         for row in staged.deletes.iter().map(RowId).chain(write.deletes.iter().copied()) {
             self.delete(row, ts);
         }
+    }
+
+    /// Whether the commit of a write whose rows take `bytes` is so quick that readers may wait for it. Copying the version, with
+    /// the tombstones and deletes that the commit changes, would take a large share of its time.
+    pub(crate) fn commits_quickly(&self, write: &ShardWrite, bytes: usize) -> bool {
+        let rows = match &write.inserts[..] {
+            [] => 0,
+            [only] => only.row_ids.len(),
+            _ => return false,
+        };
+        rows + write.deletes.len() <= FEW_ROWS
+            && bytes + self.memtable.bytes_merged_with(rows, bytes) <= QUICK_COMMIT_BYTES
     }
 
     /// Stores a part of an open transaction's writes.

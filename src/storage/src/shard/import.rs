@@ -86,7 +86,7 @@ impl Shard {
         control: &JobControl,
         staged: impl FnOnce(&Version) -> Result<Staged>,
     ) -> Result<Publish> {
-        self.note_arrival(imported, &[]);
+        self.note_arrival(super::arriving_bytes(imported, &[]));
         let job = Job { kind: JobKind::Spill, shard: self.id, input: JobInput::Txn(txn) };
         self.with_job(&job, Timestamp::ZERO, control, |version, as_of| {
             let (mut staged, mut version) = (staged(version)?, version.clone());
