@@ -58,7 +58,10 @@ impl ReplicatedLog {
             return proposal.await;
         }
         let term = *group.term.borrow();
-        self.read_snapshots.suspend_read_leases_of(group.id, term).await.during(proposal).await
+        Box::pin(async {
+            self.read_snapshots.suspend_read_leases_of(group.id, term).await.during(proposal).await
+        })
+        .await
     }
 
     /// Appends to the meta group's log and waits for the outcome.
@@ -87,7 +90,7 @@ impl ReplicatedLog {
         if self.replica.proposer.oracle.wanted_bound().is_none() {
             return Ok(());
         }
-        self.raise_bound().await
+        Box::pin(self.raise_bound()).await
     }
 
     pub(crate) async fn raise_bound(&self) -> Result<()> {

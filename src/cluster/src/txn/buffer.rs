@@ -430,7 +430,8 @@ fn runs(batch: &RecordBatch, rows: Range<usize>, bytes_max: usize) -> Vec<(Range
 
 /// Whether a single row of a batch has more than `bytes_max`.
 pub(super) fn has_row_over(batch: &RecordBatch, bytes_max: usize) -> bool {
-    runs(batch, 0..batch.num_rows(), bytes_max).iter().any(|(_, bytes)| *bytes > bytes_max)
+    batch_bytes(batch) > bytes_max
+        && runs(batch, 0..batch.num_rows(), bytes_max).iter().any(|(_, bytes)| *bytes > bytes_max)
 }
 
 /// Splits a write into pieces of about `bytes_max`, so that each fits into a log entry.

@@ -37,7 +37,7 @@ impl Txn {
         let work = async move {
             match AssertUnwindSafe(self.commit_all()).catch_unwind().await {
                 Ok(committed) => committed,
-                Err(_) => self.settle().await,
+                Err(_) => Box::pin(self.settle()).await,
             }
         };
         let mut work = Some(Box::pin(work));
@@ -77,15 +77,16 @@ impl Txn {
 
     pub(super) async fn commit_writes(&mut self) -> Result<()> {
         if self.buffer.pending_bytes() > ENTRY_BYTES {
-            self.stage().await?;
+            Box::pin(self.stage()).await?;
         }
         let has_rows =
             self.staged.is_some() || !self.buffer.unflushed_shards().all(crate::data::is_temporary);
         let links = self.announce_successors()?;
+        // The rare cases are boxed, because every commit copies a future as large as its largest case several times.
         let result = match (has_rows, self.edits.is_empty()) {
             (true, true) => self.commit_rows().await,
-            (false, false) => self.commit_edits().await,
-            (true, false) => self.commit_both().await,
+            (false, false) => Box::pin(self.commit_edits()).await,
+            (true, false) => Box::pin(self.commit_both()).await,
             (false, true) => Ok(()),
         };
         if !self.edits.is_empty() {
