@@ -44,6 +44,8 @@ pub(crate) struct EventLoop {
     /// Groups that may have something to do in the next turn.
     pub(crate) active: BTreeSet<GroupId>,
     pub(crate) outbox: Outbox,
+    /// The number of ticks so far.
+    pub(crate) ticks: usize,
     /// The number of log purges in progress.
     pub(crate) purges: usize,
     /// Supplies the times at which entries are applied.
@@ -329,9 +331,10 @@ impl EventLoop {
     }
 
     fn tick(&mut self) {
+        self.ticks += 1;
         self.keep_log_short();
         for (id, group) in &mut self.groups {
-            group.tick(self.wire.as_ref());
+            group.tick(self.ticks, self.wire.as_ref());
             if group.has_work() {
                 self.active.insert(*id);
             }

@@ -116,6 +116,7 @@ impl RaftNode {
             groups: BTreeMap::new(),
             active: BTreeSet::new(),
             outbox: Outbox::new(),
+            ticks: 0,
             purges: 0,
             purged_at_bytes: 0,
             claims: Vec::new(),

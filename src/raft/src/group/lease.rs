@@ -52,10 +52,14 @@ impl Group {
         }
     }
 
-    /// Renews the lease before it expires, if reads are using it.
+    /// Renews the lease before it expires, if reads are using it. The requests share their frames with the heartbeats.
     pub(super) fn tick_lease(&mut self) {
         self.lease.promised_ticks = self.lease.promised_ticks.saturating_sub(1);
-        let soon = self.config.clock.now() + self.config.lease_time() / 2;
+        if !self.is_heartbeat_tick() {
+            return;
+        }
+        let skipped = self.config.tick * (self.config.heartbeat_ticks - 1) as u32;
+        let soon = self.config.clock.now() + skipped + self.config.lease_time() / 2;
         let may_have_one = self.require_leader().is_ok_and(|term| term != self.lease.given_up_in);
         if may_have_one && self.status.lease.is_wanted(soon) {
             self.ask_quorum_anyway();

@@ -8,6 +8,7 @@ mod checkpointing;
 mod elections;
 mod floor;
 mod followers;
+mod heartbeats;
 mod lease;
 mod membership;
 #[cfg(any(test, feature = "testing"))]
@@ -76,6 +77,8 @@ pub(crate) struct Group {
     checkpointing: Checkpointing,
     election_timeouts: ElectionTimeouts,
     lease: Lease,
+    /// The number of ticks since the node started, which is the same for all of its groups.
+    node_ticks: usize,
     /// The last entry that a candidate needs for this replica's vote: see `floor`.
     floor: Option<(Term, LogIndex)>,
     /// The term of the last `BecameLeader` event, until `LostLeader` follows.
@@ -130,6 +133,7 @@ impl Group {
             checkpointing: Checkpointing::new(applied),
             election_timeouts: ElectionTimeouts::new(config.seed, id, raft_config.id),
             lease: Lease::new(&config, is_known),
+            node_ticks: 0,
             floor: None,
             announced: None,
             applied,
@@ -157,8 +161,10 @@ impl Group {
         self.status.clone()
     }
 
-    pub(crate) fn tick(&mut self, wire: &dyn Wire) {
+    pub(crate) fn tick(&mut self, node_ticks: usize, wire: &dyn Wire) {
+        self.node_ticks = node_ticks;
         self.tick_raft();
+        self.align_heartbeats();
         self.tick_lease();
         self.tick_followers(wire);
         self.tick_proposals();
@@ -315,7 +321,7 @@ impl Group {
         #[cfg(any(test, feature = "testing"))]
         let messages = self.ask_learners(messages);
         for message in messages {
-            if self.is_below_floor(&message) {
+            if self.is_below_floor(&message) || self.is_needless_heartbeat(&message) {
                 continue;
             }
             self.give_up_lease_if_handed_over(&message);

@@ -177,6 +177,11 @@ impl Simulation {
         self.sent.bulk_bytes(to)
     }
 
+    /// The number of frames sent to a node.
+    pub fn frames(&self, to: NodeId) -> u64 {
+        self.sent.frames(to)
+    }
+
     /// Whether the node believes that it is the leader of any group.
     pub fn leads(&self, node: NodeId) -> bool {
         let running = self.members[&node].running.as_ref();

@@ -1,4 +1,4 @@
-//! Tests of how a leader treats lagging followers. They run in simulated time, so they do not depend on the machine's speed.
+//! Tests of how a leader treats lagging and idle followers. They run in simulated time, so they do not depend on the machine's speed.
 
 use tempfile::TempDir;
 
@@ -37,6 +37,19 @@ impl Trio {
             node.open_group(GROUP, Box::new(journal.clone())).unwrap();
         }
         (node, journal)
+    }
+
+    /// Adds a fourth node as a learner, and waits until it has the log.
+    async fn add_learner(&mut self) {
+        self.simulation.add(NodeId(4), &self._disks.path().join("4"));
+        let (node, journal) = (self.simulation.start(NodeId(4), self.change).unwrap(), Journal::default());
+        node.join_group(GROUP, ReplicaId(4), Box::new(journal.clone())).unwrap();
+        self.nodes.push((node, journal));
+        self.until(|it| it.simulation.all_take_part()).await;
+        let leader = self.node(1);
+        self.run(async { leader.add_learner(GROUP, peer(4)).await }).await.unwrap();
+        self.write(1).await;
+        self.until(|it| it.journal(4).texts() == it.journal(1).texts()).await;
     }
 
     fn node(&self, id: usize) -> RaftNode {
@@ -179,4 +192,60 @@ async fn a_follower_is_active_as_long_as_it_answers() {
     trio.simulation.links.cut(NodeId(1), NodeId(3));
     trio.pass(3000).await;
     assert_eq!(active(&trio), 1);
+}
+
+#[tokio::test]
+async fn all_groups_and_their_leases_share_the_frames_of_heartbeats() {
+    let mut trio = Trio::new(|_| {}).await;
+    let (leader, groups) = (trio.node(1), [GROUP, GroupId(1), GroupId(2), GroupId(3)]);
+    for (at, group) in groups.into_iter().enumerate().skip(1) {
+        // The groups get their leaders in both even and odd ticks.
+        let clock = trio.simulation.clock();
+        let elected_at = Duration::from_millis(20_000 + 900 * at as u64);
+        trio.run(clock.sleep(elected_at - clock.now())).await;
+        for (node, _) in &trio.nodes {
+            node.create_group(group, &[peer(1), peer(2), peer(3)], Box::new(Journal::default())).unwrap();
+        }
+        trio.run(async { leader.campaign(group).await }).await.unwrap();
+        trio.until(|it| it.node(1).is_leader(group)).await;
+    }
+    trio.pass(500).await;
+    for group in groups {
+        trio.run(async { leader.read_index(group).await }).await.unwrap();
+    }
+    let before = trio.simulation.frames(NodeId(2));
+    for _ in 0..200 {
+        assert!(groups.iter().all(|group| leader.holds_lease(*group)));
+        trio.pass(50).await;
+    }
+    let frames = trio.simulation.frames(NodeId(2)) - before;
+    assert!((45..=55).contains(&frames), "{frames} frames in ten seconds");
+}
+
+#[tokio::test]
+async fn an_idle_learner_gets_few_heartbeats_and_its_failure_is_noticed() {
+    let mut trio = Trio::new(|_| {}).await;
+    trio.add_learner().await;
+    trio.pass(500).await;
+    let is_active = |trio: &Trio| {
+        let followers = trio.node(1).status(GROUP).unwrap().followers;
+        followers.iter().any(|it| it.replica == ReplicaId(4) && it.is_active)
+    };
+    let before = trio.simulation.frames(NodeId(4));
+    for _ in 0..1000 {
+        trio.pass(10).await;
+        assert!(is_active(&trio));
+    }
+    let frames = trio.simulation.frames(NodeId(4)) - before;
+    assert!((10..=14).contains(&frames), "{frames} frames in ten seconds");
+
+    trio.simulation.links.cut(NodeId(1), NodeId(4));
+    trio.write(1).await;
+    trio.pass(2500).await;
+    assert!(!is_active(&trio));
+    // A learner that lags gets every heartbeat.
+    trio.simulation.links.heal();
+    trio.pass(300).await;
+    assert!(is_active(&trio));
+    trio.until(|it| it.journal(4).texts().len() == 2).await;
 }

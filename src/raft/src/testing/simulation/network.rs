@@ -82,6 +82,8 @@ struct Sent {
     busy_until: BTreeMap<(NodeId, NodeId), Duration>,
     /// Bytes of large frames by receiver.
     bulk_bytes: BTreeMap<NodeId, u64>,
+    /// The number of all frames by receiver.
+    counts: BTreeMap<NodeId, u64>,
 }
 
 impl Outgoing {
@@ -103,6 +105,10 @@ impl Outgoing {
     pub(super) fn bulk_bytes(&self, to: NodeId) -> u64 {
         self.0.lock().bulk_bytes.get(&to).copied().unwrap_or_default()
     }
+
+    pub(super) fn frames(&self, to: NodeId) -> u64 {
+        self.0.lock().counts.get(&to).copied().unwrap_or_default()
+    }
 }
 
 pub(super) struct SimulatedWire {
@@ -117,6 +123,7 @@ impl Wire for SimulatedWire {
         if frame.len() >= BULK_BYTES {
             *sent.bulk_bytes.entry(to).or_default() += frame.len() as u64;
         }
+        *sent.counts.entry(to).or_default() += 1;
         sent.frames.push((self.from, to, frame));
     }
 
