@@ -14,13 +14,15 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, BufWriter};
 use tokio::sync::mpsc;
 
 /// The most bytes that may wait in one queue.
 const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Larger frames are snapshots. They get their own connection, so that they do not delay heartbeats.
 const LARGE_BYTES: usize = 16 << 20;
+/// The size of a connection's buffer. A frame that fits takes one system call.
+const BUFFER_BYTES: usize = 64 << 10;
 /// The pause between attempts to reach a node.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -107,7 +109,7 @@ impl Carrier {
 
     async fn connect(&self) -> Option<BufWriter<Stream>> {
         match self.nodes.call(self.to, Purpose::Frames, Vec::new()).await {
-            Ok(stream) => Some(BufWriter::with_capacity(64 << 10, stream)),
+            Ok(stream) => Some(BufWriter::with_capacity(BUFFER_BYTES, stream)),
             Err(error) if error.state() == SqlState::CANNOT_CONNECT_NOW => {
                 tracing::debug!(%error, "a node is not ready yet");
                 None
@@ -150,14 +152,15 @@ impl Carrier {
 
 /// Passes another node's frames to Raft, until the connection ends or `may_come_in` returns false.
 pub(crate) async fn receive(
-    mut stream: Stream,
+    stream: Stream,
     raft: &RaftNode,
     may_come_in: impl Fn() -> bool,
 ) -> Result<(), io::Error> {
+    let mut stream = BufReader::with_capacity(BUFFER_BYTES, stream);
     loop {
         let length = stream.read_u32_le().await?;
-        // The buffer grows with the bytes that arrive, because the announced length is not trusted.
-        let mut frame = Vec::new();
+        // A large frame grows with the bytes that arrive, because the announced length is not trusted.
+        let mut frame = Vec::with_capacity(BUFFER_BYTES.min(length as usize));
         let read = (&mut stream).take(u64::from(length)).read_to_end(&mut frame).await?;
         if read != length as usize {
             return Err(io::ErrorKind::UnexpectedEof.into());
