@@ -512,6 +512,22 @@ def test_sessions_of_followers_wait_for_the_next_leader(tmp_path, fault):
 
 
 @pytest.mark.slow
+def test_a_follower_reports_to_the_successor_of_a_frozen_leader(tmp_path):
+    with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:
+        cluster.wait_whole(3)
+        others = followers(cluster)
+
+        def has_reported() -> bool:
+            with cluster.connect(*others) as connection:
+                alive = connection.execute("SELECT role FROM quiver.nodes WHERE is_alive ORDER BY role").fetchall()
+                return alive == [("leader",), ("voter",)]
+
+        with cluster.frozen(cluster.leader()):
+            # A request to the frozen node would time out only after 12 seconds.
+            cluster.wait_for("the report", has_reported, patience=10)
+
+
+@pytest.mark.slow
 def test_reads_go_on_without_a_leader(tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:
         cluster.execute("CREATE TABLE kept AS SELECT g AS n FROM generate_series(1, 1000) g")

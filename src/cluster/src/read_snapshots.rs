@@ -6,6 +6,7 @@
 
 mod known;
 mod read_leases;
+mod refresh;
 mod requests;
 mod revocations;
 
@@ -306,22 +307,6 @@ impl ReadSnapshots {
         tokio::time::timeout(APPLY_MAX, applied).await.map_err(|_| {
             Error::new(SqlState::CANNOT_CONNECT_NOW, "this follower is too far behind the leader")
         })
-    }
-
-    /// Requests new snapshots in place of those older than `max_age`, for the statements that read without contacting the leader.
-    pub(crate) async fn refresh(self: &Arc<Self>, max_age: Duration) {
-        if self.leadership.is_serving() || !self.serves_follower_reads() {
-            return;
-        }
-        for group in self.replica.data.values() {
-            if self.newest_known(group).is_some_and(|known| known.asked_at.elapsed() <= max_age) {
-                continue;
-            }
-            match self.request(group).await {
-                Ok(known) => known.into_iter().for_each(|known| self.learn(group, known)),
-                Err(error) => tracing::debug!(%error, "the leader was not asked what is new"),
-            }
-        }
     }
 
     pub(crate) fn note_follower_read(&self) {

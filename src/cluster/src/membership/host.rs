@@ -81,6 +81,7 @@ impl NodeHost {
                 if report.is_streaming {
                     report.missing_objects = 0;
                 }
+                let wanted = std::mem::take(&mut report.wanted_cuts);
                 let mut reports = self.nodes.reports.lock();
                 if let Some((at, known)) = reports.get(&hello.node)
                     && known.address != report.address
@@ -92,7 +93,12 @@ impl NodeHost {
                     ));
                 }
                 reports.insert(hello.node, (Instant::now(), report));
-                Answer::Done
+                drop(reports);
+                if wanted.is_empty() {
+                    Answer::Done
+                } else {
+                    Answer::Cuts(cluster.read_snapshots.ready_snapshots(&wanted))
+                }
             }
             NodeRequest::Who => Answer::I(self.nodes.node),
             NodeRequest::Logs => replica_logs(&cluster.replica),

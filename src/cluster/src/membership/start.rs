@@ -6,7 +6,7 @@ use super::cut_off::watch_store;
 use super::floors::has_leader;
 use super::host::NodeHost;
 use super::join::{Found, Newcomer};
-use super::status::{look_for_nodes, report_to_leader};
+use super::status::{ROUND, look_for_nodes, report_to_leader};
 use crate::Cluster;
 use crate::backup::Archiver;
 use crate::cluster::leadership::election::Election;
@@ -22,10 +22,6 @@ use quiver_base::{Error, NodeId, Result, SqlState};
 use quiver_rpc::Endpoint;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
-
-/// The interval between rounds of the membership tasks.
-const ROUND: Duration = Duration::from_millis(500);
 
 impl Cluster {
     /// Opens a data directory as a node that can have peers. A sole voter is the leader when this returns. Other nodes start as
@@ -133,10 +129,10 @@ async fn serve_cluster(cluster: Weak<Cluster>) {
             return;
         }
         look_for_nodes(&nodes).await;
-        cluster.read_snapshots.refresh(ROUND).await;
         if let Err(error) = report_to_leader(&cluster, &nodes).await {
             nodes.note_refusal(&error);
         }
+        cluster.read_snapshots.refresh(ROUND).await;
         if cluster.leadership.is_serving() {
             let kept = async {
                 cluster.membership.renew_members(&nodes).await?;

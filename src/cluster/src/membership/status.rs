@@ -12,8 +12,10 @@ use crate::workers::{Link, WorkerRole};
 use quiver_base::{Error, GroupId, LogIndex, NodeId, Result, SqlState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+/// The interval between a node's reports, and between the rounds of its other membership tasks.
+pub(super) const ROUND: Duration = Duration::from_millis(500);
 /// A node counts as caught up if its report lags by at most this many entries.
 pub(super) const LAG_MAX: u64 = 1_024;
 
@@ -111,27 +113,48 @@ fn build_report(cluster: &Cluster, nodes: &Nodes) -> Report {
         clock: None,
         is_streaming: cluster.replica.is_streaming(),
         is_stopping,
+        wanted_cuts: Vec::new(),
     }
 }
 
-/// Sends this node's report to the leader. The connection is reused until it fails or the leader changes.
+/// Sends this node's report to the leader, and caches the read snapshots in the response. The connection is reused until it fails
+/// or the leader changes.
 pub(super) async fn report_to_leader(cluster: &Cluster, nodes: &Nodes) -> Result<()> {
     let mut line = nodes.report_line.lock().await;
-    let Some(leader) = *nodes.leader.borrow() else { return Ok(()) };
+    let mut leaders = nodes.leader.subscribe();
+    let Some(leader) = *leaders.borrow_and_update() else { return Ok(()) };
     let open = line.take().filter(|(node, _)| *node == leader);
     let report = build_report(cluster, nodes);
     if leader == nodes.node {
         nodes.reports.lock().insert(leader, (Instant::now(), report));
         return Ok(());
     }
-    let mut stream = match open {
-        Some((_, stream)) => stream,
-        None => nodes.call(leader, Purpose::Ask, Vec::new()).await?,
+    let refresh = cluster.read_snapshots.begin_refresh(ROUND);
+    let asked = async {
+        let mut stream = match open {
+            Some((_, stream)) => stream,
+            None => nodes.call(leader, Purpose::Ask, Vec::new()).await?,
+        };
+        let report = Report {
+            scans: cluster.usage().take_scans(),
+            clock: Some(clock_ms()),
+            missing_objects: report.missing_objects.max(report.is_streaming.into()),
+            wanted_cuts: refresh.groups(),
+            ..report
+        };
+        let answer = ask_on(&mut stream, &NodeRequest::Report(report)).await?;
+        Ok::<_, Error>((answer, stream))
     };
-    let missing_objects = report.missing_objects.max(report.is_streaming.into());
-    let report =
-        Report { scans: cluster.usage().take_scans(), clock: Some(clock_ms()), missing_objects, ..report };
-    match ask_on(&mut stream, &NodeRequest::Report(report)).await? {
+    // A frozen leader never responds, and its successor needs this node's report.
+    let (answer, stream) = tokio::select! {
+        biased;
+        answered = asked => answered?,
+        _ = leaders.changed() => return Ok(()),
+    };
+    if let Answer::Cuts(cuts) = &answer {
+        cluster.read_snapshots.finish_refresh(&refresh, cuts);
+    }
+    match answer {
         Answer::Never(why) => {
             nodes.note_refusal(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));
         }

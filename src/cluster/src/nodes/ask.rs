@@ -111,6 +111,10 @@ pub(crate) struct Report {
     /// relies on it nor hands the leadership to it.
     #[serde(default)]
     pub(crate) is_stopping: bool,
+    /// The groups for which the node wants a new read snapshot. A leader of an earlier release ignores this, and responds with
+    /// `Done`.
+    #[serde(default)]
+    pub(crate) wanted_cuts: Vec<GroupId>,
 }
 
 /// The response to a request.
@@ -141,6 +145,8 @@ pub(crate) enum Answer {
     Needed(Option<String>),
     /// A version of the catalog, a timestamp that belongs to it, and the length of a read lease on both.
     Cut(u64, Timestamp, Duration),
+    /// The response to a report that wants read snapshots: a version of the catalog and a timestamp for some of its groups.
+    Cuts(Vec<(GroupId, u64, Timestamp)>),
     Sessions(String),
     Logs(Vec<ReplicaLog>),
 }

@@ -162,3 +162,19 @@ async fn a_sequence_never_repeats_not_even_after_a_crash_or_before_its_commit() 
     let error = node.cluster.sequences.set_value(0, database, short.id, 4, true).await.unwrap_err();
     assert_eq!(error.message(), "setval: value 4 is out of bounds for sequence \"s\" (1..3)");
 }
+
+#[tokio::test]
+async fn a_report_gets_the_newest_snapshots_of_the_groups_that_exist() {
+    let node = Node::new().await;
+    let table = node.table("t").await;
+    node.insert(&table, &[(1, "a")]).await.unwrap();
+    let (snapshots, groups) = (&node.cluster.read_snapshots, &node.cluster.replica.data);
+    let (mut wanted, mut expected) = (vec![quiver_base::GroupId(99)], Vec::new());
+    for group in groups.values() {
+        let cut = snapshots.newest(group).await.unwrap();
+        wanted.push(group.id);
+        expected.push((group.id, cut.catalog, cut.ts));
+    }
+    assert_eq!(snapshots.ready_snapshots(&wanted), expected);
+    assert!(snapshots.begin_refresh(std::time::Duration::ZERO).groups().is_empty());
+}
