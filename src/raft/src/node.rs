@@ -15,7 +15,7 @@ use crossbeam_channel::{Sender, bounded, unbounded};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState, Term};
 use raft::prelude::ConfState;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use crate::checkpoint::{self, Checkpoint, CheckpointStore, Peers, encode};
 use crate::clock::WallClock;
@@ -408,6 +408,11 @@ impl RaftNode {
         let last_fsync_micros = self.log().map_or(0, |log| log.last_sync_micros());
         let statuses = self.0.shared.statuses.read();
         statuses.get(&group).map(|status| status.read(last_fsync_micros))
+    }
+
+    /// A channel that signals each change of the term, the leader, the voters or the learners in the group's status.
+    pub fn watch_roles(&self, group: GroupId) -> Option<watch::Receiver<()>> {
+        self.0.shared.statuses.read().get(&group).map(|status| status.roles.subscribe())
     }
 
     /// The statuses of all open groups.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quiver_base::{GroupId, LogIndex, NodeId, ReplicaId, Term};
+use tokio::sync::watch;
 
 /// The maximum number of turns whose apply times are kept for the archive.
 const APPLIED_AT_MAX: usize = 1 << 17;
@@ -132,6 +133,8 @@ pub(crate) struct GroupStatus {
     applied_at: Mutex<AppliedAt>,
     pub(crate) lease: LeaseStatus,
     published: Mutex<Published>,
+    /// Signalled after a new term, leader, voter or learner has been published.
+    pub(crate) roles: watch::Sender<()>,
 }
 
 impl GroupStatus {
@@ -144,6 +147,7 @@ impl GroupStatus {
             applied_at: Mutex::default(),
             lease: LeaseStatus::default(),
             published: Mutex::default(),
+            roles: watch::Sender::new(()),
         }
     }
 

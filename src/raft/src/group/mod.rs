@@ -366,11 +366,15 @@ impl Group {
     fn publish_status(&self) {
         let raft = &self.raw.raft;
         let log = self.raw.store();
+        let leader_node = self.peers.nodes.get(&raft.leader_id).copied();
+        let mut have_roles_changed = false;
         self.status.publish(|s| {
+            have_roles_changed =
+                (s.term, s.leader, s.leader_node) != (raft.term, raft.leader_id, leader_node);
             s.replica = raft.id;
             s.term = raft.term;
             s.leader = raft.leader_id;
-            s.leader_node = self.peers.nodes.get(&raft.leader_id).copied();
+            s.leader_node = leader_node;
             s.commit = raft.raft_log.committed;
             s.first_index = log.first();
             s.last_index = log.last();
@@ -378,6 +382,7 @@ impl Group {
             s.checkpoint_index = self.checkpointing.last;
             s.log_bytes = self.checkpointing.applied_bytes;
             if s.voters != log.conf_state.voters || s.learners != log.conf_state.learners {
+                have_roles_changed = true;
                 s.voters.clone_from(&log.conf_state.voters);
                 s.learners.clone_from(&log.conf_state.learners);
             }
@@ -393,6 +398,9 @@ impl Group {
                 }));
             }
         });
+        if have_roles_changed {
+            self.status.roles.send_replace(());
+        }
     }
 
     /// Fails all waiters because the node is stopping or the replica is being removed.

@@ -249,3 +249,21 @@ async fn an_idle_learner_gets_few_heartbeats_and_its_failure_is_noticed() {
     assert!(is_active(&trio));
     trio.until(|it| it.journal(4).texts().len() == 2).await;
 }
+
+#[tokio::test]
+async fn a_follower_signals_new_members_and_leaders_and_nothing_else() {
+    let mut trio = Trio::new(|_| {}).await;
+    trio.pass(500).await;
+    let mut roles = trio.node(3).watch_roles(GROUP).unwrap();
+    trio.write(3).await;
+    trio.pass(3000).await;
+    assert!(!roles.has_changed().unwrap());
+    trio.add_learner().await;
+    trio.pass(500).await;
+    assert!(roles.has_changed().unwrap());
+    roles.mark_unchanged();
+    let leader = trio.node(1);
+    trio.run(async { leader.transfer_leader(GROUP, ReplicaId(2)).await }).await.unwrap();
+    trio.until(|it| it.node(3).status(GROUP).unwrap().leader_node == Some(NodeId(2))).await;
+    assert!(roles.has_changed().unwrap());
+}

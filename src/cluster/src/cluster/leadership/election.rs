@@ -17,8 +17,10 @@ use std::sync::Weak;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The interval between checks of the leadership while no term changes on this node.
+/// The interval between checks of the leadership while this node is taking it over or handing it over.
 const ROUND: Duration = Duration::from_millis(50);
+/// The interval at other times. Raft signals its changes, so these checks only look for a full disk, a failure or a silent node.
+const SETTLED_ROUND: Duration = Duration::from_millis(500);
 /// The interval between checks whether the log that is being replayed adds other voters.
 const REPLAY_POLL: Duration = Duration::from_millis(5);
 /// How long a start waits for its groups to have a leader.
@@ -105,25 +107,36 @@ impl Election<'_> {
         let mut terms: Vec<watch::Receiver<Term>> = std::iter::once(first.replica.meta.term.subscribe())
             .chain(first.replica.data.values().map(|group| group.term.subscribe()))
             .collect();
+        let roles = first.replica.proposer.raft().ok().and_then(|raft| raft.watch_roles(GroupId::META));
+        let Some(mut roles) = roles else { return };
         drop(first);
-        let mut events = crate::monitoring::EventLog::default();
+        let (mut events, mut pause) = (crate::monitoring::EventLog::default(), ROUND);
         loop {
             let changed = futures::future::select_all(terms.iter_mut().map(|term| Box::pin(term.changed())));
-            // The same checks follow a change and a timeout.
-            let _ = tokio::time::timeout(ROUND, changed).await;
+            tokio::select! {
+                _ = tokio::time::timeout(pause, changed) => {}
+                // A transfer passes through a moment without a leader, which should neither be logged nor disturb sessions.
+                Ok(()) = roles.changed(), if pause == SETTLED_ROUND => {
+                    pause = ROUND / 2;
+                    continue;
+                }
+            }
             let Some(cluster) = cluster.upgrade() else { return };
             let Some(nodes) = cluster.replica.nodes.clone() else { return };
             if cluster.replica.is_stopping() {
                 return;
             }
             events.update(&cluster, &nodes);
-            if let Err(error) = cluster.election().follow_terms(&nodes).await {
+            let is_settled = cluster.election().follow_terms(&nodes).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cluster: this node could not take over as leader yet; retrying");
-            }
+                false
+            });
+            pause = if is_settled { SETTLED_ROUND } else { ROUND };
         }
     }
 
-    async fn follow_terms(self, nodes: &Nodes) -> Result<()> {
+    /// Takes the next step of a takeover or a handover. Returns true if none is under way.
+    async fn follow_terms(self, nodes: &Nodes) -> Result<bool> {
         let Cluster { replica, leadership, .. } = self.cluster;
         let raft = replica.proposer.raft()?;
         let leader = raft.status(GroupId::META).and_then(|status| status.leader_node);
@@ -133,7 +146,8 @@ impl Election<'_> {
         }
         let is_unfit =
             || nodes.is_draining() || replica.has_failed() || self.cluster.disks.leaves_room_to_others();
-        if raft.is_leader(GroupId::META) && is_unfit() {
+        let must_hand_over = raft.is_leader(GroupId::META) && is_unfit();
+        if must_hand_over {
             // Hands the leadership over to another node, if there is one.
             self.cluster.membership.hand_over_once(nodes).await?;
         }
@@ -145,12 +159,12 @@ impl Election<'_> {
                 .send_if_modified(|serving_terms| !std::mem::take(serving_terms).is_empty());
         }
         if leadership.is_serving() || replica.meta.leader_term().is_err() {
-            return Ok(());
+            return Ok(!must_hand_over);
         }
         if terms.is_some() {
             self.start_serving().await?;
             self.cluster.sweeper.sweep_in_background();
-            return Ok(());
+            return Ok(false);
         }
         for (id, _) in replica.data.iter().filter(|(_, group)| group.leader_term().is_err()) {
             // The claim takes several messages. The next rounds see whether it has succeeded.
@@ -158,7 +172,7 @@ impl Election<'_> {
                 tracing::debug!(%error, group = %id, "a group cannot be led yet");
             }
         }
-        Ok(())
+        Ok(false)
     }
 }
 
