@@ -201,6 +201,18 @@ impl Cluster {
         self.replica.meta.catalog_version.load(Ordering::Acquire)
     }
 
+    /// Waits until the version of [`Cluster::catalog`] differs from `version`.
+    pub async fn wait_for_other_catalog(&self, version: u64) {
+        loop {
+            // This future is woken by any entry that is applied from here on, even before it is polled.
+            let applied = self.replica.meta.applied.notified();
+            if self.catalog_version() != version {
+                return;
+            }
+            applied.await;
+        }
+    }
+
     /// Looks up a database by name. Fails with 3D000 and a hint that lists the existing databases.
     pub fn database(&self, name: &str) -> Result<Arc<Database>> {
         let catalog = self.catalog();

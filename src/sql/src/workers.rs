@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The time between checks of the catalog and of this node's role.
+/// The time between checks of the catalog and of this node's role. A node without workers checks them only after a change.
 const ROUND: Duration = Duration::from_millis(50);
 /// The pauses of a worker after a first error, and after many.
 const RETRY_MIN: Duration = Duration::from_millis(200);
@@ -73,6 +73,12 @@ pub(crate) async fn supervise(shared: Arc<Shared>, open_session: OpenSession) {
         let now =
             (cluster.leadership().is_serving(), cluster.catalog_version(), workers.paused.lock().clone());
         if seen.as_ref() == Some(&now) && !running.values().any(|(_, task)| task.is_finished()) {
+            if running.is_empty() && now.2.is_empty() {
+                tokio::select! {
+                    () = cluster.wait_for_other_catalog(now.1) => {}
+                    () = cluster.leadership().wait_until_serving_is(!now.0) => {}
+                }
+            }
             continue;
         }
         let catalog = cluster.catalog();
