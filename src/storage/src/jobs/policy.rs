@@ -1,6 +1,7 @@
 //! Chooses the most useful background job to run next on a shard.
 
 mod reunions;
+mod rewrites;
 
 use super::job::{Job, JobInput, JobKind};
 use super::merge::unknown_columns;
@@ -31,9 +32,12 @@ const LARGE_SIZE_RATIO: f64 = 1.0;
 const LARGE_ROWS: u64 = 65_536;
 /// This many segments of similar size are enough for a merge, except during a bulk load or a stream.
 const FAN_IN_MIN: usize = 2;
-/// While rows trickle in, segments with at most this many rows in total are merged regardless of their sizes, provided that they
+/// While rows trickle in, segments with at most this many rows in total are merged at `TINY_SIZE_RATIO`, provided that they
 /// would fit in a memtable. Rewriting them takes about a second.
 const TINY_ROWS: u64 = 16_384;
+/// This ratio admits every segment that is large enough for a graph. A smaller one costs searches little, and each flush of a few
+/// frequently updated rows leaves such a segment.
+const TINY_SIZE_RATIO: u64 = 16;
 /// While rows trickle in, merges of up to this many rows have priority, and only they may start while a larger merge runs. A
 /// larger merge takes seconds, during which new segments would otherwise pile up and slow searches down.
 const SMALL_MERGE_ROWS: u64 = 32_768;
@@ -46,12 +50,6 @@ const COLD_LISTS_PATIENCE: u32 = 300;
 /// The share of dead rows above which a segment is rewritten during a bulk load. A load that replaces all rows then copies each
 /// old row about once. With a share of a fifth, it would copy each four times.
 const LOAD_DEAD_SHARE_MAX: f64 = 0.5;
-
-/// The key indexes that a shard builds in memory, for segments that are older than a key, may take this share of the memory
-/// limit.
-const UNFILED_KEYS_SHARE: usize = 64;
-/// The bytes of a row in a key index.
-const KEY_ENTRY_BYTES: usize = 12;
 
 /// A memtable that has reached this many times its flush threshold is flushed without waiting for a graph.
 pub(crate) const OVERFULL: usize = 2;
@@ -316,10 +314,12 @@ impl Policy<'_> {
             let own = self.written_rows(sealed);
             let similar =
                 *at == 0 || own as f64 <= rows as f64 * wanted.ratio.unwrap_or(self.size_ratio(sealed, own));
+            let is_within_tiny_ratio = own <= rows * TINY_SIZE_RATIO;
             (rows, bytes) = (rows + own, bytes + sealed.meta().object_bytes());
             written_bytes += self.written_bytes(sealed);
             build_bytes += lists_build_bytes(self.layout, sealed, own);
             let is_tiny = self.pace == Pace::Trickle
+                && is_within_tiny_ratio
                 && rows <= TINY_ROWS
                 && bytes <= self.env.options.memtable_bytes_max as u64;
             // A merge by size frees no disk space, so it leaves the disk's reserve to jobs that do, unless a statement waits for
@@ -372,40 +372,6 @@ impl Policy<'_> {
             }
             _ => false,
         })
-    }
-
-    /// Rewrites a segment if many of its rows are dead for every reader, or if it [is outdated](Self::is_outdated).
-    fn rewrite(&self) -> Option<Job> {
-        let dead = |sealed: &&Sealed| self.has_many_dead(sealed, self.reclaimable_rows(sealed));
-        let waits = self.pace == Pace::Trickle && self.merges_many_rows();
-        let rows_max = if waits { SMALL_MERGE_ROWS } else { u64::MAX };
-        let may_run = |sealed: &&Sealed| {
-            self.written_rows(sealed) <= rows_max
-                && self.env.objects.has_room_for_merge(self.written_bytes(sealed))
-        };
-        let unfiled = self.version.segments.iter().map(|it| self.unfiled_keys(it) * it.meta().rows as usize);
-        let needs_key_files =
-            unfiled.sum::<usize>() * KEY_ENTRY_BYTES > self.env.memory.limit_bytes() / UNFILED_KEYS_SHARE;
-        // Such a rewrite frees no disk space, so it leaves the reserve to the jobs that do.
-        let outdated = |sealed: &&Sealed| {
-            self.is_outdated(sealed, needs_key_files)
-                && self.env.objects.has_room_beside_reserve(self.written_bytes(sealed))
-        };
-        let sealed = self.free_segments().filter(may_run).find(|sealed| dead(sealed) || outdated(sealed))?;
-        self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))
-    }
-
-    /// Whether a segment is not grouped by the table's partition key, or needs memory for each row that a new one would not need.
-    fn is_outdated(&self, sealed: &Sealed, needs_key_files: bool) -> bool {
-        let meta = sealed.meta();
-        self.layout.partition_key.is_some_and(|key| meta.grouped_by != Some(key))
-            || meta.row_ids.lists_positions() && !self.env.has_mixed_releases()
-            || needs_key_files && self.unfiled_keys(sealed) > 0
-    }
-
-    /// The number of keys for which a segment has no file.
-    fn unfiled_keys(&self, sealed: &Sealed) -> usize {
-        self.layout.keys.iter().filter(|key| sealed.meta().key_file(key).is_none()).count()
     }
 
     fn split(&self) -> Option<Job> {
@@ -473,13 +439,20 @@ impl Policy<'_> {
 
     /// Segments that no running job works on, and that are not set aside for a reunion.
     fn free_segments(&self) -> impl Iterator<Item = &Sealed> {
-        self.version.segments.iter().filter(|sealed| {
-            let id = sealed.meta().id;
-            self.reunions.iter().all(|reunion| !reunion.segments.contains(&id))
-                && !self.running.iter().any(|job| match &job.input {
-                    JobInput::Segments(segments) => job.shard == self.shard && segments.contains(&id),
-                    _ => false,
-                })
+        self.unreserved_segments().filter(|sealed| !self.is_busy(sealed))
+    }
+
+    /// Segments that are not set aside for a reunion.
+    fn unreserved_segments(&self) -> impl Iterator<Item = &Sealed> {
+        let segments = self.version.segments.iter();
+        segments.filter(|sealed| self.reunions.iter().all(|it| !it.segments.contains(&sealed.meta().id)))
+    }
+
+    /// Whether a running job works on a segment.
+    fn is_busy(&self, sealed: &Sealed) -> bool {
+        self.running.iter().any(|job| match &job.input {
+            JobInput::Segments(segments) => job.shard == self.shard && segments.contains(&sealed.meta().id),
+            _ => false,
         })
     }
 }

@@ -405,8 +405,8 @@ fn rows_that_trickle_in_are_indexed_as_they_come() {
     assert_eq!(pending(usize::MAX, 20, &[]), [JobKind::Flush, JobKind::BuildIndex]);
     assert_eq!(pending(usize::MAX, 1, &[]), [JobKind::Link], "too few to be worth a segment");
     assert_eq!(pending(0, 20, &[]), [], "too fast to be indexed in small pieces");
-    // A segment gets its graph before it is merged, whether or not it can be merged. Small segments are merged regardless of
-    // their size ratio.
+    // A segment gets its graph before it is merged, whether or not it can be merged. Small segments are merged at a high
+    // size ratio.
     let (flushed, merged) = ([JobKind::Flush, JobKind::BuildIndex], [JobKind::Compact]);
     assert_eq!(pending(usize::MAX, 80, &[JobKind::Compact]), flushed.repeat(4));
     let kinds = [&flushed[..], &flushed, &merged, &flushed, &merged, &flushed, &merged].concat();
@@ -491,7 +491,7 @@ fn beside_a_large_merge_of_what_trickles_in_there_are_small_ones_only() {
 #[test]
 fn what_trickles_in_is_merged_with_what_is_not_much_larger() {
     let merged = |segments: &[u64]| next_merge(&trickling(segments), &[]).map(|(rows, _)| rows);
-    assert_eq!(merged(&[12_000, 1_000]).unwrap(), [1_000, 12_000], "few rows, whatever the sizes");
+    assert_eq!(merged(&[12_000, 1_000]).unwrap(), [1_000, 12_000], "few rows allow a high ratio");
     assert_eq!(merged(&[20_000, 7_000]), None);
     assert_eq!(merged(&[20_000, 8_000]).unwrap(), [8_000, 20_000]);
     assert_eq!(merged(&[66_000, 60_000]), None, "a large one waits until the others together are as large");
