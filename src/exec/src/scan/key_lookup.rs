@@ -16,7 +16,7 @@ use datafusion::physical_expr::expressions::{self, InListExpr};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use quiver_base::IndexId;
+use quiver_base::{IndexId, SqlType};
 use quiver_catalog::Index;
 use quiver_functions::{TUPLE_ID, row_id_of};
 use std::collections::HashSet;
@@ -293,7 +293,8 @@ pub(crate) fn find(
     // An index may list a column twice, and one condition then serves both.
     let has_repeats = (1..fields.len()).any(|at| fields[..at].contains(&fields[at]));
     // For other types, equal values may have different keys, and unequal values the same key.
-    let is_all = conjuncts.len() == fields.len() && !has_repeats && types.iter().all(DataType::is_integer);
+    let is_exact = |ty: &DataType| ty.is_integer() || *ty == SqlType::Uuid.arrow_type();
+    let is_all = conjuncts.len() == fields.len() && !has_repeats && types.iter().all(is_exact);
     Some(KeyLookup { index: Some(index.id), name: index.name.clone(), allowed, types, is_all, routed: None })
 }
 
