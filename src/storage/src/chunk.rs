@@ -28,6 +28,9 @@ use std::sync::{Arc, OnceLock};
 
 /// A chunk of at least this many bytes is no longer merged with its neighbours.
 pub(crate) const KEPT_BYTES: usize = if cfg!(test) { 2 << 10 } else { 4 << 20 };
+/// A chunk of at least this many bytes caches the results of filters. It lasts until as many rows have arrived again, and it may
+/// last until the flush.
+const FILTER_CACHE_BYTES: usize = KEPT_BYTES / if cfg!(test) { 1 } else { 16 };
 
 /// The commit timestamps of a chunk's rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -237,7 +240,8 @@ impl Chunk {
 
     /// The cache of filter results. A small chunk has none, because it will soon be merged.
     pub(crate) fn filters(&self) -> Option<&FilterCache> {
-        (self.bytes >= KEPT_BYTES).then(|| &**self.filters.get_or_init(|| FilterCache::new(self.budget())))
+        (self.bytes >= FILTER_CACHE_BYTES)
+            .then(|| &**self.filters.get_or_init(|| FilterCache::new(self.budget())))
     }
 
     /// The columns that have quantized codes.
