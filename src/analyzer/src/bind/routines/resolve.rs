@@ -21,7 +21,8 @@ use quiver_parser::{folded, parse_expression};
 use quiver_pg_catalog::dependencies::type_of_routine;
 use quiver_pg_catalog::{built_in_routines, variadic_item};
 use quiver_types::catalog::{
-    Choice, Signature, best_candidates, chosen_function, instantiated, is_declared, is_function,
+    Choice, Signature, best_candidates, chosen_function, instantiated, is_declared, is_determined,
+    is_function, is_open,
 };
 use quiver_types::oids::{relation_of_row_type, told_oid, type_oid};
 use quiver_types::without_modifier;
@@ -71,6 +72,20 @@ fn candidate(routine: &Arc<Routine>, args: &[Argument]) -> Option<Candidate> {
         .iter()
         .all(|at| positions.contains(at) || all[*at].default.is_some())
         .then(|| (routine.clone(), positions))
+}
+
+/// The row type that the arguments give to the polymorphic type `declared`, if they agree on one. All anonymous rows have the same
+/// oid, so only the arguments can tell the fields.
+fn shared_row<'a>(declared: u32, taken: &[u32], given: &'a [SqlType]) -> Option<&'a SqlType> {
+    let mut related = taken
+        .iter()
+        .zip(given)
+        .filter(|(oid, ty)| {
+            is_open(declared) && is_determined(declared, &[**oid]) && **ty != SqlType::Unknown
+        })
+        .map(|(_, ty)| Some(ty.leaf()).filter(|_| !is_nested(ty)));
+    let row = related.next()??;
+    (matches!(row, SqlType::Record(_)) && related.all(|other| other == Some(row))).then_some(row)
 }
 
 impl Analyzer<'_> {
@@ -393,11 +408,20 @@ impl Analyzer<'_> {
         let has_dimensions = types.iter().any(|ty| is_multi(ty) || is_nested(ty));
         let actual = |at: usize, oid: u32| {
             let ty = type_of_routine(database, oid).or_else(|| {
-                match instantiated(&Signature { result: oid, ..signature.clone() }, &oids)?.result {
-                    Routine::RECORD => Some(types[positions.iter().position(|it| *it == at)?].clone()),
-                    real => type_of_routine(database, real),
+                let real = instantiated(&Signature { result: oid, ..signature.clone() }, &oids)?.result;
+                match real {
+                    Routine::RECORD => {
+                        positions.iter().position(|it| *it == at).map(|arg| types[arg].clone())
+                    }
+                    _ => type_of_routine(database, real),
                 }
                 .filter(|ty| *ty != SqlType::Unknown)
+                .or_else(|| {
+                    let row = shared_row(oid, &signature.args, types)?;
+                    [row.clone(), SqlType::Array(Box::new(row.clone()))]
+                        .into_iter()
+                        .find(|ty| told_oid(ty) == real)
+                })
             })?;
             Some(ty.with_any_dimensions().filter(|_| has_dimensions).unwrap_or(ty))
         };
