@@ -301,6 +301,12 @@ pub(super) const WITHOUT_EFFECT: &[Definition] = &[
         "16384",
         "Sets the number of shared memory buffers used by the server.",
     ),
+    ignored(
+        "stats_fetch_consistency",
+        Kind::Enum(&["none", "cache", "snapshot"]),
+        "cache",
+        "Sets whether a transaction sees statistics change; here each statement reads the current ones.",
+    ),
     ignored("synchronize_seqscans", Kind::Bool, "on", "Enable synchronized sequential scans."),
     ignored(
         "synchronous_commit",
