@@ -1,9 +1,11 @@
 //! Decides whether a query has too many parameters for a generic plan. A custom plan searches a list of constants with a set, and a
-//! `CASE x WHEN 1 …` with a look-up table. It gains nothing from the values in `VALUES` or in `CASE WHEN x = $1 THEN $2 …`.
+//! `CASE x WHEN 1 …` with a look-up table. It gains nothing from the values in `VALUES`, in `CASE WHEN x = $1 THEN $2 …`, or in the
+//! keys of `(a, b) IN (($1, $2), …)`.
 
 use super::cacheable::Argument;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 use std::collections::BTreeSet;
 
@@ -31,7 +33,8 @@ pub(super) fn has_too_many_params(plan: &LogicalPlan) -> DfResult<bool> {
     Ok(counted.len() > PARAMS_MAX)
 }
 
-/// Collects the parameters of an expression, except for the keys and the results of a `CASE` without an operand.
+/// Collects the parameters of an expression, except for the keys and the results of a `CASE` without an operand, and for keys of
+/// several columns.
 fn count(expr: &Expr, counted: &mut BTreeSet<String>) -> DfResult<()> {
     expr.apply(|part| match part {
         Expr::Placeholder(param) => {
@@ -40,12 +43,7 @@ fn count(expr: &Expr, counted: &mut BTreeSet<String>) -> DfResult<()> {
         }
         Expr::Case(case) if case.expr.is_none() => {
             for (when, then) in &case.when_then_expr {
-                match when.as_ref() {
-                    Expr::BinaryExpr(test) if test.op == Operator::Eq && is_value(&test.right) => {
-                        count(&test.left, counted)?
-                    }
-                    other => count(other, counted)?,
-                }
+                count(compared_with_value(when).unwrap_or(when.as_ref()), counted)?;
                 if !is_value(then) {
                     count(then, counted)?;
                 }
@@ -55,9 +53,28 @@ fn count(expr: &Expr, counted: &mut BTreeSet<String>) -> DfResult<()> {
             }
             Ok(TreeNodeRecursion::Jump)
         }
+        Expr::BinaryExpr(both) if both.op == Operator::And => {
+            let key: Option<Vec<&Expr>> =
+                split_conjunction(part).into_iter().map(compared_with_value).collect();
+            let Some(key) = key else { return Ok(TreeNodeRecursion::Continue) };
+            for column in key {
+                count(column, counted)?;
+            }
+            Ok(TreeNodeRecursion::Jump)
+        }
         _ => Ok(TreeNodeRecursion::Continue),
     })?;
     Ok(())
+}
+
+/// The `x` of a condition `x = value`.
+fn compared_with_value(condition: &Expr) -> Option<&Expr> {
+    match condition {
+        Expr::BinaryExpr(test) if test.op == Operator::Eq && is_value(&test.right) => {
+            Some(test.left.as_ref())
+        }
+        _ => None,
+    }
 }
 
 /// Whether an expression has one value, which is known when an execution begins.
