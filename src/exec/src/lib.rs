@@ -87,7 +87,7 @@ pub use operators::apply::plan_for_each_row;
 pub use operators::work_table::WorkTable;
 pub use optimizer::top_k_pushdown::bounds_rank;
 pub use plan_cache::pages::may_read_ahead;
-pub use plan_cache::recent_plans::RecentPlans;
+pub use plan_cache::recent_plans::{RecentPlans, is_favoured_entry};
 pub use plan_cache::shared::{SharedPlan, SharedPlans};
 pub use plan_cache::{GenericPlan, Rows, Slot};
 pub use plan_nodes::{SMALL_BATCHES, is_lock_rows, locks_rows};

@@ -1,15 +1,19 @@
-//! The plans that one query keeps for different values of its LIMIT and OFFSET, because a count decides the kind of a sort or a
-//! search. Statements and correlated subqueries both use this set.
+//! A bounded set of the plans that one query keeps, such as those for different values of its LIMIT or for different search paths,
+//! and the rule by which a full cache takes in new entries.
 
-/// In a full set, one of this many new plans counts as used when it is added.
-const FAVOURED_SHARE: usize = 8;
+/// Whether an entry that replaces another counts as used when it is added, given a number that grows with each such entry. A cycle that
+/// is longer than a cache would evict each entry just before it is needed, so seven of eight are the next to go unless they are found.
+pub fn is_favoured_entry(number: u64) -> bool {
+    // Multiples of the golden ratio have no period that could coincide with that of a workload.
+    number.wrapping_mul(0x9E37_79B9_7F4A_7C15) < u64::MAX / 8
+}
 
 /// At most `MAX` plans, of which a new one replaces the least recently used. `MAX` must not be zero.
 #[derive(Debug)]
 pub struct RecentPlans<P, const MAX: usize> {
     /// The most recently used plan comes first.
     plans: Vec<P>,
-    replaced: usize,
+    replaced: u64,
 }
 
 impl<P, const MAX: usize> Default for RecentPlans<P, MAX> {
@@ -41,15 +45,19 @@ impl<P, const MAX: usize> RecentPlans<P, MAX> {
         self.plans.retain(stays);
     }
 
-    /// Adds a plan. In a full set, most new plans stay last until they are found. Counts that repeat in a cycle longer than the set
-    /// would otherwise replace each plan just before it is needed.
+    /// Drops the plan at a position of [`Self::all`].
+    pub fn remove(&mut self, place: usize) {
+        self.plans.remove(place);
+    }
+
+    /// Adds a plan. In a full set, it stays last until it is found, unless it is [favoured](is_favoured_entry).
     pub fn add(&mut self, plan: P) {
         let is_full = self.plans.len() >= MAX;
         if is_full {
             self.plans.pop();
             self.replaced += 1;
         }
-        match is_full && !self.replaced.is_multiple_of(FAVOURED_SHARE) {
+        match is_full && !is_favoured_entry(self.replaced) {
             true => self.plans.push(plan),
             false => self.plans.insert(0, plan),
         }
@@ -96,6 +104,7 @@ mod tests {
     fn a_full_set_takes_in_new_counts_that_alternate() {
         let mut plans = Counts::default();
         planned(&mut plans, 100..200);
-        assert!(planned(&mut plans, (0..1000).map(|run| run % 2)) <= FAVOURED_SHARE + 1);
+        // At most 13 new plans pass until one is favoured, and the other count then keeps the last place.
+        assert!(planned(&mut plans, (0..1000).map(|run| run % 2)) <= 14);
     }
 }
