@@ -55,6 +55,14 @@ impl Parsed {
         self
     }
 
+    /// Makes a freshly parsed query that of DECLARE.
+    pub fn for_cursor(mut self) -> Parsed {
+        if let Some(extensions) = Arc::get_mut(&mut self.extensions) {
+            extensions.is_cursor = true;
+        }
+        self.with_row_places()
+    }
+
     /// Whether it is a query whose WITH writes.
     pub fn writes_in_with(&self) -> bool {
         let Statement::Plannable(statement) = &self.statement else { return false };

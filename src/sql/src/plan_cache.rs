@@ -22,4 +22,4 @@ pub(crate) use cached_query::CachedQuery;
 pub(crate) use caller::Caller;
 pub(crate) use constants::{Lifted, Rewritten, Shape, Shapes, Written};
 pub(crate) use sizes::statement_bytes;
-pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX};
+pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX, Usage};

@@ -9,6 +9,7 @@ mod constraints;
 mod control;
 mod copy;
 mod cursor_batches;
+mod cursor_query;
 mod described;
 mod extended;
 mod finished;

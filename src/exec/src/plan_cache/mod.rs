@@ -174,7 +174,9 @@ impl Engine {
         let row_bytes: usize = generic.wide.iter().map(computed_bytes).sum();
         let copying = generic.projection.as_deref().filter(|_| generic.projection_may_copy);
         let is_too_wide = |rows: usize| copying.is_some_and(|it| copies_too_much(it, rows));
+        // A cursor must not compute its rows, with their errors and effects, before they are fetched.
         if generic.execution == Execution::InlineFirst
+            && !context.search.is_for_cursor
             && row_bytes * inline::SOURCE_ROWS_MAX <= self.memory().limit_bytes() / INLINE_SHARE
             && let Some(rows) =
                 inline::rows(&paged(&generic.reusable.plan)?, &run).map_err(from_datafusion)?

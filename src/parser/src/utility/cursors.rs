@@ -93,10 +93,7 @@ impl Cursor<'_> {
         if !self.is_any(&["select", "values", "with", "table", "("]) {
             return Err(self.syntax_error());
         }
-        let mut query = Box::new(self.rest_as_statement()?.with_row_places());
-        if let Some(extensions) = std::sync::Arc::get_mut(&mut query.extensions) {
-            extensions.is_cursor = true;
-        }
+        let query = Box::new(self.rest_as_statement()?.for_cursor());
         Ok(SessionCommand::Declare { name, scroll, hold, binary, query, values: Vec::new() })
     }
 

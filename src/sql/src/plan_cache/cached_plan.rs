@@ -127,6 +127,10 @@ impl CachedPlan {
         let Some(kept) = guard.plans.find(|kept| kept.is_for(rules, values)) else {
             return Ok(Err(Miss::NoSuitablePlan));
         };
+        // Such a plan computes its row at once, and a cursor must wait for FETCH.
+        if kept.ready.reads_nothing() && caller.is_cursor() {
+            return Ok(Err(Miss::NeedsCustomPlan));
+        }
         let page = kept.page.as_ref().map(|(page, _)| page.rows(values)).transpose()?;
         let context = (!kept.ready.reads_nothing()).then(|| caller.query_context());
         if !context.as_ref().map_or(Ok(true), |context| kept.ready.fits(context))? {
@@ -178,6 +182,11 @@ impl CachedPlan {
 
     pub(crate) fn counts(&self) -> PlanCounts {
         PlanCounts { kept: self.kept.load(Ordering::Relaxed), made: self.made.load(Ordering::Relaxed) }
+    }
+
+    pub(crate) fn restart_counts(&self) {
+        self.kept.store(0, Ordering::Relaxed);
+        self.made.store(0, Ordering::Relaxed);
     }
 
     /// Builds a generic plan if no suitable one is cached and one may be worthwhile. Returns whether the query has had plans for other

@@ -53,6 +53,11 @@ impl<'a> Caller<'a, '_> {
         }
     }
 
+    /// Whether the query belongs to DECLARE.
+    pub(super) fn is_cursor(self) -> bool {
+        matches!(self, Caller::Statement(ctx) if ctx.extensions.is_cursor)
+    }
+
     /// The place for the plan, if `EXPLAIN ANALYZE` wants to show it.
     pub(super) fn explained(self) -> Option<&'a ExplainedPlan> {
         match self {

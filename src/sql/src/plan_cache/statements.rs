@@ -6,7 +6,8 @@
 
 use super::{Shapes, statement_bytes};
 use hashbrown::{HashMap, HashSet};
-use quiver_base::{MemoryBudget, Reservation};
+use quiver_base::{MemoryBudget, Reservation, SqlType};
+use quiver_exec::{RecentPlans, is_favoured_entry};
 use quiver_parser::{Parsed, Statement};
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
@@ -29,17 +30,29 @@ pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
 const PARSED_MAX: usize = 16;
 const PARSED_BYTES_MAX: usize = 1024;
 
-/// The text of a statement, and the parameter types that the client declared.
-type Key = (String, Vec<u64>);
+/// The text of a statement, and how it was given.
+type Key = (String, Usage);
+
+/// How a text was given, with the declared types of its parameters. Different usages never share an analysis.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Usage {
+    /// As a statement of its own, with the oids that the client declared or the kinds of the constants that became parameters.
+    Statement(Vec<u64>),
+    /// In PREPARE.
+    Prepared(Vec<Option<SqlType>>),
+    /// In DECLARE. The query of a cursor may have hidden columns, and locks and searches its rows in another way.
+    Cursor(Vec<Option<SqlType>>),
+    /// In DECLARE, with the kinds of the constants that became parameters.
+    SharedCursor(Vec<u64>),
+}
 
 /// The cached statements.
 #[derive(Debug)]
 pub(crate) struct KnownStatements<T> {
     /// The parse results of recent short texts, such as a repeated COPY, BEGIN or COMMIT. They depend only on the text.
     parsed: VecDeque<(String, Vec<Arc<Parsed>>)>,
-    /// A text has an analysis for each search path, set of policies or time zone under which it runs. The one that was last found
-    /// comes first, and no list is empty.
-    entries: HashMap<Key, Vec<Entry<T>>>,
+    /// A text has an analysis for each search path, set of policies or time zone under which it runs. No list is empty.
+    entries: HashMap<Key, RecentPlans<Entry<T>, ANALYSES_MAX>>,
     /// The hashes of the keys that were evicted.
     evicted: HashSet<u64>,
     uses: u64,
@@ -72,9 +85,9 @@ impl<T> Default for KnownStatements<T> {
 impl<T: Clone> KnownStatements<T> {
     /// Iterates over the cached texts and their analyses.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
-        self.entries
-            .iter()
-            .flat_map(|((text, _), list)| list.iter().map(move |entry| (text.as_str(), &entry.analyzed)))
+        self.entries.iter().flat_map(|((text, _), list)| {
+            list.all().iter().map(move |entry| (text.as_str(), &entry.analyzed))
+        })
     }
 
     pub(crate) fn parsed(&mut self, text: &str) -> Option<Vec<Arc<Parsed>>> {
@@ -95,7 +108,7 @@ impl<T: Clone> KnownStatements<T> {
     /// The analysis of a text that was last found or added, which is usually the current one.
     pub(crate) fn latest(&mut self, key: &Key) -> Option<T> {
         self.uses += 1;
-        let entry = self.entries.get_mut(key)?.first_mut()?;
+        let entry = self.entries.get_mut(key)?.find(|_| true)?;
         entry.used = self.uses;
         Some(entry.analyzed.clone())
     }
@@ -110,13 +123,11 @@ impl<T: Clone> KnownStatements<T> {
         self.uses += 1;
         let list = self.entries.get_mut(key)?;
         list.retain(|entry| !is_outdated(&entry.analyzed));
-        if list.is_empty() {
+        if list.all().is_empty() {
             self.entries.remove(key);
             return None;
         }
-        let place = list.iter().position(|entry| is_current(&entry.analyzed))?;
-        list[..=place].rotate_right(1);
-        let entry = list.first_mut()?;
+        let entry = list.find(|entry| is_current(&entry.analyzed))?;
         entry.used = self.uses;
         Some(entry.analyzed.clone())
     }
@@ -128,15 +139,12 @@ impl<T: Clone> KnownStatements<T> {
     /// Adds an analysis that [`Self::find`] has not found.
     pub(crate) fn put(&mut self, key: Key, analyzed: T, allowance: &Arc<MemoryBudget>) {
         self.uses += 1;
-        if let Some(list) = self.entries.get_mut(&key) {
-            list.truncate(ANALYSES_MAX - 1);
-        }
         let has_returned = self.evicted.contains(&self.entries.hasher().hash_one(&key));
         let bytes = statement_bytes(&key.0);
         let mut has_evicted = false;
         let memory = loop {
             let (mut count, mut base_count, mut base_bytes) = (0, 0, 0);
-            for entry in self.entries.values().flatten() {
+            for entry in self.entries.values().flat_map(|list| list.all()) {
                 count += 1;
                 if entry.memory.is_none() {
                     base_count += 1;
@@ -155,23 +163,18 @@ impl<T: Clone> KnownStatements<T> {
             self.evict();
             has_evicted = true;
         };
-        // A cycle that is longer than the cache would evict each statement just before it is needed, so most of those that return
-        // to a full cache are the next to go.
-        let used = if has_returned && has_evicted && !is_favoured(self.uses) { 0 } else { self.uses };
-        let list = self.entries.entry(key).or_default();
-        // In a full list, too, the last place is the next to go.
-        let place = if list.len() + 1 < ANALYSES_MAX || is_favoured(self.uses) { 0 } else { list.len() };
-        list.insert(place, Entry { analyzed, used, bytes, memory });
+        let used = if has_returned && has_evicted && !is_favoured_entry(self.uses) { 0 } else { self.uses };
+        self.entries.entry(key).or_default().add(Entry { analyzed, used, bytes, memory });
     }
 
     /// Drops the least recently used entry.
     fn evict(&mut self) {
         let uses = self.entries.iter().flat_map(|(key, list)| {
-            list.iter().enumerate().map(move |(place, entry)| (entry.used, key, place))
+            list.all().iter().enumerate().map(move |(place, entry)| (entry.used, key, place))
         });
         let Some((_, key, place)) = uses.min_by_key(|(used, ..)| *used) else { return };
         let key = key.clone();
-        if let Some(list) = self.entries.get_mut(&key).filter(|list| list.len() > 1) {
+        if let Some(list) = self.entries.get_mut(&key).filter(|list| list.all().len() > 1) {
             list.remove(place);
         } else {
             self.entries.remove(&key);
@@ -181,11 +184,6 @@ impl<T: Clone> KnownStatements<T> {
         }
         self.evicted.insert(self.entries.hasher().hash_one(&key));
     }
-}
-
-/// Selects one of eight numbers. Multiples of the golden ratio have no period that could coincide with that of a workload.
-fn is_favoured(number: u64) -> bool {
-    number.wrapping_mul(0x9E37_79B9_7F4A_7C15) < u64::MAX / 8
 }
 
 #[cfg(test)]
@@ -200,7 +198,7 @@ mod tests {
     ) -> usize {
         let mut misses = 0;
         for number in numbers {
-            let key = (number.to_string(), Vec::new());
+            let key = (number.to_string(), Usage::Statement(Vec::new()));
             if known.latest(&key).is_none() {
                 known.put(key, number, allowance);
                 misses += 1;
@@ -223,7 +221,7 @@ mod tests {
     #[test]
     fn a_text_keeps_a_bounded_number_of_analyses_until_they_are_outdated() {
         let (mut known, allowance) = (KnownStatements::<usize>::default(), MemoryBudget::unlimited());
-        let key: Key = (String::new(), Vec::new());
+        let key: Key = (String::new(), Usage::Statement(Vec::new()));
         (0..200).for_each(|number| known.put(key.clone(), number, &allowance));
         assert_eq!(known.iter().count(), ANALYSES_MAX);
         assert_eq!(known.find(&key, |it| *it == 100, |_| false), Some(100));
@@ -236,7 +234,7 @@ mod tests {
         let (mut known, allowance) = (KnownStatements::<usize>::default(), MemoryBudget::new(0));
         let text = "a".repeat(TEXT_BYTES_MAX);
         for number in 0..20 {
-            known.put((text.clone(), vec![number]), 0, &allowance);
+            known.put((text.clone(), Usage::Statement(vec![number])), 0, &allowance);
         }
         assert_eq!(known.iter().count(), BASE_BYTES_MAX / statement_bytes(&text));
     }

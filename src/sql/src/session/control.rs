@@ -388,12 +388,8 @@ impl Session {
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         self.ensure_transaction()?;
-        let (types, params): (Vec<_>, Vec<_>) =
-            values.into_iter().map(|(ty, value)| (Some(ty), value)).unzip();
-        let analyzed = self.analyze_given(conn, Arc::new(query), &types).await?.not_yet_described();
-        let locked = analyzed.is_locking_query().then(Arc::default);
-        let Executed { outcome, watch } =
-            self.execute(conn, &analyzed, &params, step, locked.as_ref()).await?;
+        let (Executed { outcome, watch }, locked) =
+            Box::pin(self.start_cursor(conn, query, values, step)).await?;
         let Outcome::Rows { schema, rows, .. } = outcome else {
             return Err(Error::new(SqlState::SYNTAX_ERROR, "a cursor needs a query that returns rows"));
         };

@@ -8,6 +8,7 @@ use super::run::{Executed, Step, tag_of};
 use super::transaction::{Block, aborted};
 use super::{Session, in_query};
 use crate::outcome::Outcome;
+use crate::plan_cache::Usage;
 use crate::session::prepared::Prepared;
 use crate::statement;
 use crate::statement::Analyzed;
@@ -64,8 +65,8 @@ impl Session {
         if self.follower.is_some() {
             Box::pin(self.await_quotas(conn, &query)).await?;
         }
-        let kinds: Vec<u64> = types.iter().map(|oid| u64::from(*oid)).collect();
-        if let Some(analyzed) = self.recall(conn, &query, &kinds).await? {
+        let usage = Usage::Statement(types.iter().map(|oid| u64::from(*oid)).collect());
+        if let Some(analyzed) = self.recall(conn, &query, &usage).await? {
             return self.keep_parsed(conn, name, query, analyzed, None);
         }
         let _reading = self.reserve_text(&query)?;
@@ -82,7 +83,7 @@ impl Session {
         // A named statement is meant to run again, and keeps the values that its literals had when it was prepared.
         if name.is_empty()
             && types.is_empty()
-            && let Some(shared) = self.share(conn, &query).await?
+            && let Some(shared) = self.share(conn, &query, false).await?
         {
             let analyzed = Analyzed::without_plan(parsed, shared.analyzed.columns.clone());
             return self.keep_parsed(conn, name, query, analyzed, Some(Arc::new(shared)));
@@ -94,7 +95,7 @@ impl Session {
         let offset = parsed.offset;
         let prepared = self.prepare(conn, parsed, &declared, query.clone(), false).await;
         let prepared = prepared.map_err(|error| in_query(error, &query, offset))?;
-        self.remember(&query, &kinds, &prepared.analyzed);
+        self.remember(&query, &usage, &prepared.analyzed);
         self.statements.put(name, prepared);
         backend::bare(&mut conn.output.buffer, b'1');
         Ok(())
@@ -143,7 +144,7 @@ impl Session {
                 let params = match command.as_ref() {
                     SessionCommand::Declare { query, .. } => {
                         self.ensure_transaction()?;
-                        self.analyze(conn, Arc::new((**query).clone()), declared).await?.params
+                        Box::pin(self.cursor_params(conn, query, declared)).await?
                     }
                     _ => Vec::new(),
                 };
@@ -153,7 +154,10 @@ impl Session {
             }
             _ => {
                 self.ensure_transaction()?;
-                self.analyze(conn, parsed.clone(), declared).await?
+                match from_sql {
+                    true => Box::pin(self.analyze_for_prepare(conn, parsed.clone(), declared)).await?,
+                    false => self.analyze(conn, parsed.clone(), declared).await?,
+                }
             }
         };
         let prepared_us = quiver_backends::now_us();

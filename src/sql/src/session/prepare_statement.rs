@@ -7,6 +7,7 @@ use super::rows::RowSource;
 use super::run::{Executed, Step};
 use crate::nested_execute::check_argument_count;
 use crate::outcome::Outcome;
+use crate::plan_cache::Usage;
 use crate::statement::Analyzed;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -17,7 +18,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::domain_of;
 use quiver_functions::quote_ident;
 use quiver_parser::{Parsed, parse_type};
-use quiver_types::decode::value_from_text;
+use quiver_types::decode::{InputStyle, value_from_text};
 use quiver_types::encode::ColumnEncoder;
 use quiver_types::{Clock, without_modifier};
 use quiver_wire::backend;
@@ -47,6 +48,29 @@ impl Session {
         let domains = types.iter().enumerate().filter_map(domain).collect();
         self.statements.put(name, Prepared { domains, ..prepared });
         Ok(())
+    }
+
+    /// Analyses the statement of PREPARE, or takes over the analysis and the plans of a deallocated one with the same text. Statements
+    /// that exist at the same time share nothing, so that each has its own counts in `pg_prepared_statements`.
+    pub(super) async fn analyze_for_prepare(
+        &mut self,
+        conn: &mut Connection,
+        parsed: Arc<Parsed>,
+        declared: &[Option<SqlType>],
+    ) -> Result<Analyzed> {
+        let usage = Usage::Prepared(declared.to_vec());
+        let Some(mut known) = self.recall(conn, &parsed.sql, &usage).await? else {
+            let analyzed = self.analyze(conn, parsed, declared).await?;
+            self.remember(&analyzed.parsed.sql, &usage, &analyzed);
+            return Ok(analyzed);
+        };
+        if self.statements.uses(&known) {
+            return self.analyze(conn, parsed, declared).await;
+        }
+        known.restart_counts();
+        // The position of the text in its query string may be another one.
+        known.parsed = parsed;
+        Ok(known)
     }
 
     /// Checks the arguments of EXECUTE against the domains of their parameters. A query does that, because a check may call functions.
@@ -138,7 +162,6 @@ impl Session {
         ) {
             return Err(Error::unsupported("EXECUTE of a statement of the session"));
         }
-        self.ensure_transaction()?;
         // Do not measure the query that evaluated the arguments.
         self.forget_run();
         self.execute(conn, widened.as_ref().unwrap_or(&prepared.analyzed), &params, step, None).await
@@ -152,8 +175,10 @@ impl Session {
         types: &mut [SqlType],
         step: &Step,
     ) -> Result<Vec<ParamValue>> {
-        if arguments.is_empty() {
-            return Ok(Vec::new());
+        self.ensure_transaction()?;
+        let input = self.settings.input_style(self.info.transaction_start_us());
+        if let Some(values) = literal_values(arguments, types, &input) {
+            return Ok(values);
         }
         let mut analyzed = self.analyze_text(conn, &format!("SELECT {}", arguments.join(", ")), &[]).await?;
         if let Some(converted) = converted_numbers(&analyzed, arguments, types) {
@@ -161,10 +186,7 @@ impl Session {
         }
         let (schema, row) = self.first_row(conn, &analyzed, &[], step).await?;
         let found = backend::column_types(&schema)?;
-        let (output, input) = (
-            self.settings.output_style().portable(),
-            self.settings.input_style(self.info.transaction_start_us()),
-        );
+        let output = self.settings.output_style().portable();
         let mut params = Vec::with_capacity(types.len());
         for ((array, found), ty) in row.columns().iter().zip(&found).zip(types) {
             let encoder = ColumnEncoder::new(found, array, &output)?;
@@ -196,6 +218,22 @@ impl Session {
         }
         Ok(params)
     }
+}
+
+/// The values of the arguments of EXECUTE, if all are plain strings or integers and so need no query. `None` also for an invalid value,
+/// whose error the query reports.
+fn literal_values(arguments: &[String], types: &[SqlType], input: &InputStyle) -> Option<Vec<ParamValue>> {
+    let value = |(argument, ty): (&String, &SqlType)| {
+        let (text, is_plain) = match argument.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
+            Some(text) => (text, !text.contains(['\'', '\\']) && !quiver_types::oids::shows_name(ty)),
+            None => {
+                let is_integer = matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
+                (argument.as_str(), is_integer && argument.bytes().all(|byte| byte.is_ascii_digit()))
+            }
+        };
+        if is_plain { value_from_text(ty, text, input).ok() } else { None }
+    };
+    arguments.iter().zip(types).map(value).collect()
 }
 
 /// The value of a parameter. An array that has too many dimensions for `ty` is read as a [`SqlType::MultiArray`], which is passed to `widen`.

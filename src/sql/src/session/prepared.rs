@@ -92,6 +92,11 @@ impl Statements {
         self.prepared.lock().contains_key(name) || self.announced.lock().contains_key(name)
     }
 
+    /// Whether a prepared statement uses this analysis.
+    pub(super) fn uses(&self, analyzed: &Analyzed) -> bool {
+        self.prepared.lock().values().any(|prepared| prepared.analyzed.is_same(analyzed))
+    }
+
     pub(super) fn put(&self, name: String, prepared: Prepared) {
         self.has_changed.store(true, Ordering::Relaxed);
         self.announced.lock().remove(&name);

@@ -3,7 +3,7 @@
 use super::guard::guarded;
 use super::run::{Executed, Step};
 use super::{Session, in_query};
-use crate::plan_cache::{Lifted, Rewritten, TEXT_BYTES_MAX, Written, bare_range};
+use crate::plan_cache::{Lifted, Rewritten, TEXT_BYTES_MAX, Usage, Written, bare_range};
 use crate::statement::{Analyzed, OutdatedAnalysis, analyze_shared};
 use quiver_analyzer::context::ParamValue;
 use quiver_base::{Error, Result};
@@ -35,14 +35,14 @@ impl Session {
     }
 
     /// Caches an analysed statement if it is cacheable and its text is short enough.
-    pub(super) fn remember(&mut self, text: &str, types: &[u64], analyzed: &Analyzed) {
+    pub(super) fn remember(&mut self, text: &str, usage: &Usage, analyzed: &Analyzed) {
         if text.len() <= TEXT_BYTES_MAX && self.settings.caches_plans() && analyzed.is_cacheable() {
-            self.keep_analysis(text, types, analyzed);
+            self.keep_analysis(text, usage, analyzed);
         }
     }
 
-    fn keep_analysis(&self, text: &str, types: &[u64], analyzed: &Analyzed) {
-        let key = key_of(text, types);
+    fn keep_analysis(&self, text: &str, usage: &Usage, analyzed: &Analyzed) {
+        let key = key_of(text, usage);
         // If the parser disagrees on where the statement ends, the key may have lost a part of it, and would match other statements.
         if key.0 == analyzed.parsed.sql {
             let allowance = self.quotas.resources.engine.plan_allowance();
@@ -55,7 +55,7 @@ impl Session {
         &mut self,
         conn: &mut Connection,
         text: &str,
-        types: &[u64],
+        usage: &Usage,
     ) -> Result<Option<Analyzed>> {
         if text.len() > TEXT_BYTES_MAX
             || !self.settings.caches_plans()
@@ -63,7 +63,7 @@ impl Session {
         {
             return Ok(None);
         }
-        let key = key_of(text, types);
+        let key = key_of(text, usage);
         let latest = self.statements.known.lock().latest(&key);
         let Some(latest) = latest else { return Ok(None) };
         self.ensure_transaction()?;
@@ -72,11 +72,12 @@ impl Session {
         let mut ctx = self.context(&watch, true)?;
         let current = async {
             ctx.begin_statement().await?;
-            if latest.is_current(&ctx) {
+            let is_current = |it: &Analyzed| it.is_current(&ctx) && !it.has_older_types();
+            if is_current(&latest) {
                 return Ok(Some(latest));
             }
-            let found =
-                statements.known.lock().find(&key, |it| it.is_current(&ctx), |it| it.is_outdated(&ctx));
+            let is_outdated = |it: &Analyzed| it.is_outdated(&ctx) || it.has_older_types();
+            let found = statements.known.lock().find(&key, is_current, is_outdated);
             Ok(found)
         };
         guarded(&mut conn.input, &info, &watch, Box::pin(current)).await
@@ -89,7 +90,7 @@ impl Session {
         query: &str,
         step: &Step,
     ) -> Result<bool> {
-        let Some(shared) = self.share(conn, query).await? else { return Ok(false) };
+        let Some(shared) = self.share(conn, query, false).await? else { return Ok(false) };
         let Some(executed) = self.execute_shared(conn, &shared, query, step, None).await? else {
             return Ok(false);
         };
@@ -98,13 +99,16 @@ impl Session {
     }
 
     /// The statement as one that shares its plan with those that differ in their constants. `None` if it has to run as it is written.
+    /// `is_cursor` says that the text is the query of DECLARE.
     pub(super) async fn share(
         &mut self,
         conn: &mut Connection,
         query: &str,
+        is_cursor: bool,
     ) -> Result<Option<SharedStatement>> {
         let written = self.settings.caches_plans().then(|| Written::read(query)).flatten();
         let Some(written) = written else { return Ok(None) };
+        let written = if is_cursor { written.for_cursor() } else { written };
         let Some((lifted, analyzed)) = self.shared_statement(conn, &written).await? else { return Ok(None) };
         let style = self.settings.input_style(self.info.transaction_start_us());
         let values = analyzed.params.iter().zip(&lifted.constants);
@@ -151,7 +155,8 @@ impl Session {
         let is_forced = self.settings.is_on("quiver.force_parameterization");
         let lifted = self.statements.known.lock().shapes.lift(written, is_forced);
         let Some(lifted) = lifted else { return Ok(None) };
-        if let Some(analyzed) = self.recall(conn, &lifted.rewritten.text, &lifted.kinds()).await? {
+        if let Some(analyzed) = self.recall(conn, &lifted.rewritten.text, &usage_of(written, &lifted)).await?
+        {
             return Ok(Some((lifted, analyzed)));
         }
         let Some(mut shape) = self.statements.known.lock().shapes.take(written) else { return Ok(None) };
@@ -165,14 +170,18 @@ impl Session {
         let shared = guarded(&mut conn.input, &info, &watch, Box::pin(analyze)).await?;
         self.statements.known.lock().shapes.put(written, shape);
         if let Some((lifted, analyzed)) = &shared {
-            self.keep_analysis(&lifted.rewritten.text, &lifted.kinds(), analyzed);
+            self.keep_analysis(&lifted.rewritten.text, &usage_of(written, lifted), analyzed);
         }
         Ok(shared)
     }
 }
 
-fn key_of(text: &str, types: &[u64]) -> (String, Vec<u64>) {
-    (text[bare_range(text)].to_owned(), types.to_vec())
+fn key_of(text: &str, usage: &Usage) -> (String, Usage) {
+    (text[bare_range(text)].to_owned(), usage.clone())
+}
+
+fn usage_of(written: &Written<'_>, lifted: &Lifted<'_>) -> Usage {
+    if written.is_cursor { Usage::SharedCursor(lifted.kinds()) } else { Usage::Statement(lifted.kinds()) }
 }
 
 /// Makes an error's position count from the start of a query string with one statement. The offset in a cached analysis does not

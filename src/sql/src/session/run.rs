@@ -5,6 +5,7 @@ use super::rows::{RowFormat, RowSource};
 use super::transaction::{Block, aborted};
 use super::{Session, in_query};
 use crate::outcome::{CopyChunk, Outcome, Tag};
+use crate::plan_cache::Usage;
 use crate::statement;
 use crate::statement::Analyzed;
 use arrow::datatypes::SchemaRef;
@@ -62,7 +63,7 @@ impl Session {
                 self.ensure_transaction()?;
                 let analyzed = self.analyze_given(conn, parsed, &[]).await?;
                 if step.alone {
-                    self.remember(&step.query, &[], &analyzed);
+                    self.remember(&step.query, &Usage::Statement(Vec::new()), &analyzed);
                 }
                 self.run_analyzed(conn, &analyzed.not_yet_described(), &step).await
             }
@@ -204,7 +205,9 @@ impl Session {
             return outcome.map(|outcome| Executed { outcome, watch });
         }
         let info = self.info.clone();
-        let mut ctx = StatementContext { cursor: cursor.cloned(), ..self.context(&watch, in_block)? };
+        let extensions = analyzed.parsed.extensions.clone();
+        let mut ctx =
+            StatementContext { cursor: cursor.cloned(), extensions, ..self.context(&watch, in_block)? };
         let outcome = {
             let execute = pin!(async {
                 ctx.begin_statement().await?;

@@ -5,6 +5,7 @@ use super::recall::in_recalled;
 use super::run::Step;
 use super::transaction::Block;
 use super::{Flow, Session, in_query};
+use crate::plan_cache::Usage;
 use futures::FutureExt;
 use quiver_base::Result;
 use quiver_parser::Statement;
@@ -57,7 +58,7 @@ impl Session {
         let _memory = self.reserve_text(query)?;
         quiver_parser::string_literals::check_backslash_quote(query, &self.settings)?;
         let alone = Step { last: true, alone: true, query: query.into() };
-        if let Some(analyzed) = self.recall(conn, query, &[]).await? {
+        if let Some(analyzed) = self.recall(conn, query, &Usage::Statement(Vec::new())).await? {
             let run = Box::pin(self.run_analyzed(conn, &analyzed, &alone)).await;
             return run.map_err(|error| in_recalled(error, query));
         }

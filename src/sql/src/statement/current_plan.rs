@@ -51,11 +51,28 @@ impl Analyzed {
             return Err(changed_result());
         }
         let plan = Plan::new(ctx, bound, reads);
+        plan.validity.lock().has_older_types = !self.params.is_empty();
         let (has_older_literals, literals) = (literals.is_some(), literals.unwrap_or(plan.literals));
         let literals_version = with_literals.map_or(plan.literals_version, |source| source.literals_version);
         let plan = Arc::new(Plan { literals, literals_version, has_older_literals, ..plan });
         *self.plan.lock() = Some(plan.clone());
         Ok(plan)
+    }
+
+    /// Whether the plan was made for the parameter types of an earlier analysis. A new statement with the same text cannot share it,
+    /// because its parameters may get other types.
+    pub(crate) fn has_older_types(&self) -> bool {
+        self.plan.lock().as_ref().is_some_and(|plan| plan.validity.lock().has_older_types)
+    }
+
+    /// Makes [`Self::plans`] count from zero, for a new statement that takes over the plan.
+    pub(crate) fn restart_counts(&self) {
+        let Some(whole) = self.plan.lock().clone() else { return };
+        let steps = whole.settings_first.found();
+        let plan = steps.as_ref().map_or(&*whole, |steps| &steps.rest);
+        if let Some(cached) = plan.bound.cached_plan() {
+            cached.restart_counts();
+        }
     }
 
     /// Sets aside a plan that is no longer current if the allowance permits, and returns an earlier one that suits.

@@ -27,7 +27,7 @@ pub(crate) fn analyze_shared<'a>(
     // An inserted value names no column and decides no result type. Each number of rows is a shape, so a second analysis would be frequent.
     let is_settled =
         shape.is_shared == Some(true) || varying.is_empty() || shape.varies_only_in_rows(written);
-    let mut shared = is_settled.then(|| with_parameters(ctx, lifted, None)).flatten();
+    let mut shared = is_settled.then(|| with_parameters(ctx, written, lifted, None)).flatten();
     if shared.is_none() {
         let Some(outputs) = written_outputs(ctx, written) else { return check_interrupts().map(|()| None) };
         shared = most_parameters(ctx, written, shape, &outputs)?;
@@ -53,7 +53,7 @@ struct Outputs {
 
 /// The outputs of the statement as it is written. `None` if it is wrong.
 fn written_outputs(ctx: &mut StatementContext<'_>, written: &Written<'_>) -> Option<Outputs> {
-    let parsed = parse_one(ctx, written.sql)?;
+    let parsed = parse_one(ctx, written, written.sql)?;
     let Statement::Plannable(statement) = &parsed.statement else { return Some(Outputs::default()) };
     let binder = Binder::new(ctx, &[]);
     let bind = || binder.or_with_untyped_columns(|binder| bind_by(binder, statement));
@@ -69,7 +69,7 @@ fn most_parameters<'a>(
     outputs: &Outputs,
 ) -> Result<Option<(Lifted<'a>, Analyzed)>> {
     let mut attempt = |shape: &Shape, groups: &[usize]| -> Result<_> {
-        let shared = with_parameters(ctx, shape.lift(written, groups), Some(outputs));
+        let shared = with_parameters(ctx, written, shape.lift(written, groups), Some(outputs));
         check_interrupts().map(|()| shared)
     };
     let mut untried = vec![shape.varying(written)];
@@ -99,10 +99,11 @@ fn most_parameters<'a>(
 /// Analyses a statement whose parameters stand for constants. `None` if they do not, or if its plan cannot be kept.
 fn with_parameters<'a>(
     ctx: &mut StatementContext<'_>,
+    written: &Written<'_>,
     lifted: Lifted<'a>,
     wanted: Option<&Outputs>,
 ) -> Option<(Lifted<'a>, Analyzed)> {
-    let parsed = parse_one(ctx, &lifted.rewritten.text)?;
+    let parsed = parse_one(ctx, written, &lifted.rewritten.text)?;
     let Statement::Plannable(statement) = &parsed.statement else { return None };
     let binder = Binder::for_constants(ctx, &lifted.declared());
     let bound = binder.functions.assuming_fixed_settings(|| bind_by(&binder, statement)).ok()?;
@@ -133,8 +134,10 @@ fn with_parameters<'a>(
     analyzed.has_reusable_plan().then_some((lifted, analyzed))
 }
 
-fn parse_one(ctx: &mut StatementContext<'_>, text: &str) -> Option<Parsed> {
+/// Parses the text of a written statement, or that text with parameters.
+fn parse_one(ctx: &mut StatementContext<'_>, written: &Written<'_>, text: &str) -> Option<Parsed> {
     let [parsed] = <[Parsed; 1]>::try_from(quiver_parser::parse(text).ok()?).ok()?;
+    let parsed = if written.is_cursor { parsed.for_cursor() } else { parsed };
     ctx.extensions = parsed.extensions.clone();
     Some(parsed)
 }

@@ -18,6 +18,8 @@ pub(super) struct Validity {
     is_authorized: bool,
     /// The plan's functions reserve from this budget. A session gets another one when a memory quota changes.
     memory: Arc<MemoryBudget>,
+    /// Whether the plan was bound with the parameter types of an earlier analysis.
+    pub(super) has_older_types: bool,
 }
 
 impl Validity {
@@ -25,7 +27,7 @@ impl Validity {
     pub(super) fn new(ctx: &StatementContext<'_>) -> Validity {
         let (definitions, settings_version) = (ctx.txn.catalog().definitions, ctx.settings.version());
         let (role, memory) = (ctx.current_role(), ctx.memory.clone());
-        Validity { definitions, settings_version, role, is_authorized: false, memory }
+        Validity { definitions, settings_version, role, is_authorized: false, memory, has_older_types: false }
     }
 }
 
@@ -64,8 +66,10 @@ impl Plan {
         let holds = self.has_same_objects(ctx) && self.reads.requirements.suit(&ctx.txn.access(role));
         if holds {
             // No version of the settings has been compared with this role yet.
-            let memory = known.memory.clone();
-            *known = Validity { definitions, settings_version: u64::MAX, role, is_authorized: false, memory };
+            known.settings_version = u64::MAX;
+            known.definitions = definitions;
+            known.role = role;
+            known.is_authorized = false;
         }
         holds
     }

@@ -25,6 +25,8 @@ const CONDITION_STARTS: [&str; 8] = ["where", "having", "when", "on", "and", "or
 #[derive(Debug)]
 pub(crate) struct Written<'a> {
     pub(crate) sql: &'a str,
+    /// Whether it is the query of DECLARE.
+    pub(crate) is_cursor: bool,
     /// A hash of everything but the constants and the comments.
     pub(super) shape: u64,
     pub(super) places: Vec<Place<'a>>,
@@ -62,8 +64,14 @@ impl<'a> Written<'a> {
             return None;
         }
         let mut reader = Reader { sql, tokens: Tokens::new(sql), before: Vec::new() };
-        let mut written =
-            Written { sql, shape: 0, places: Vec::new(), comments: Vec::new(), inserted: Vec::new() };
+        let mut written = Written {
+            sql,
+            is_cursor: false,
+            shape: 0,
+            places: Vec::new(),
+            comments: Vec::new(),
+            inserted: Vec::new(),
+        };
         let (mut depth, mut is_in_rows) = (0_usize, false);
         let mut shape = DefaultHasher::new();
         while let Some(token) = reader.tokens.next() {
@@ -115,6 +123,11 @@ impl<'a> Written<'a> {
             }
         }
         (!reader.before.is_empty()).then(|| Written { shape: shape.finish(), ..written })
+    }
+
+    /// The same text as the query of DECLARE. It has a shape of its own, because it is analysed differently.
+    pub(crate) fn for_cursor(self) -> Written<'a> {
+        Written { is_cursor: true, shape: !self.shape, ..self }
     }
 }
 
