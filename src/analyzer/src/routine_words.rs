@@ -4,7 +4,7 @@ use quiver_catalog::{Database, Routine, Table};
 use quiver_functions::{Footprint, pgcrypto};
 use quiver_types::catalog::fixed;
 use std::collections::HashSet;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 /// A body resolves its names only when it runs, so all that is known of it are the words in it and in the routines and views that
 /// it may use. Returns `None` if one of them cannot be read.
@@ -28,6 +28,18 @@ pub fn words_reached_from<'a>(
         }
     }
     Some(words)
+}
+
+/// Whether the [reached words](reached_words) of a routine name the same tables and views in a changed database. If its routines are
+/// unchanged too, this module tells the same about the routine in both.
+pub(crate) fn names_same_relations(before: &Database, now: &Database, routine: &Routine) -> bool {
+    let Some(words) = reached_words(before, routine) else { return false };
+    let named = |database: &Database| {
+        let tables = database.tables.values().filter(|it| words.contains(&it.name));
+        let views = database.views.values().filter(|it| words.contains(&it.name));
+        (tables.map(Arc::as_ptr).collect::<Vec<_>>(), views.map(Arc::as_ptr).collect::<Vec<_>>())
+    };
+    named(before) == named(now)
 }
 
 /// Whether a body with these words may read the rows of a table.

@@ -16,6 +16,7 @@
 //! | `messages.rs` | RAISE, ASSERT and GET DIAGNOSTICS |
 //! | `results.rs` | The results of calls, in memory or in a file |
 //! | `value.rs` | Values, records and their casts |
+//! | `renewal.rs` | The plans that a routine keeps when the catalog changes |
 //! | `validate.rs` | The checks of CREATE FUNCTION |
 
 mod cell;
@@ -28,6 +29,7 @@ mod items;
 mod lockstep;
 mod messages;
 mod record_checks;
+mod renewal;
 mod results;
 mod sql;
 mod validate;
@@ -93,11 +95,21 @@ struct Instance {
 impl Instances {
     fn take(&self, ctx: &StatementContext<'_>, callee: &Arc<Callee>) -> Result<Instance> {
         let (mut idle, definitions) = (self.0.lock(), ctx.txn.catalog().definitions);
-        idle.retain(|it| it.definitions == definitions);
-        match idle.iter().rposition(|it| Arc::ptr_eq(&it.callee, callee) || it.callee == *callee) {
-            Some(at) => Ok(idle.remove(at)),
-            None => Instance::new(ctx, callee).map_err(|error| in_compilation(error, &callee.routine)),
-        }
+        let place = idle.iter().rposition(|it| Arc::ptr_eq(&it.callee, callee) || it.callee == *callee);
+        let outdated = match place.map(|at| idle.remove(at)) {
+            Some(instance) if instance.definitions == definitions => return Ok(instance),
+            other => other,
+        };
+        let database = ctx.txn.database();
+        let exists = |routine: &Arc<Routine>| {
+            database.routines.get(routine.oid).is_some_and(|now| Arc::ptr_eq(now, routine))
+        };
+        idle.retain(|it| it.definitions == definitions || exists(&it.callee.routine));
+        let instance = match outdated {
+            Some(outdated) => outdated.renewed(ctx),
+            None => Instance::new(ctx, callee),
+        };
+        instance.map_err(|error| in_compilation(error, &callee.routine))
     }
 
     fn keep(&self, instance: Instance) {
@@ -206,6 +218,13 @@ impl Instance {
             is_restartable: None,
             _memory,
         })
+    }
+
+    /// Compiles the routine for the current catalog. It keeps its site and its settings, to which the inherited plans refer.
+    fn renewed(self, ctx: &StatementContext<'_>) -> Result<Instance> {
+        let mut compiled = Compiled::new(ctx, &self.site, &self.callee, &self.program)?;
+        compiled.inherit_plans(self.compiled);
+        Ok(Instance { definitions: ctx.txn.catalog().definitions, compiled, is_restartable: None, ..self })
     }
 
     /// Begins a call, which adds its value or its rows to `results`.

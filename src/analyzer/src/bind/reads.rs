@@ -2,6 +2,7 @@
 
 use super::access::requirements::Requirements;
 use super::names::relations::{RelationName, find_table, find_view};
+use crate::routine_words::names_same_relations;
 use parking_lot::Mutex;
 use quiver_base::TableId;
 use quiver_catalog::{Database, Routine, RoutineCopy, Table, View};
@@ -178,5 +179,6 @@ impl Reads {
             && self.names.lock().iter().all(|(name, path, relation)| {
                 Relation::find(now, path, name).is_some_and(|found| found.is(relation))
             })
+            && !self.calls(|routine| !names_same_relations(before, now, routine))
     }
 }

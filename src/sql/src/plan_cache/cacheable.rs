@@ -13,7 +13,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF, Volatility,
 };
-use quiver_analyzer::bind::{names_time, param_index, subquery_of};
+use quiver_analyzer::bind::{callee_of, names_time, param_index, subquery_of};
 use quiver_base::{Result, SqlType};
 use quiver_exec::{CollectionTable, WorkTable};
 use quiver_functions::{Function, PgCast, Properties, Reads};
@@ -93,7 +93,10 @@ impl Reuse {
             Reads::Statement => Reuse::UntilItsObjectsChange.only_if(StableCall::of(expr).is_some()),
             // Planning never calls a volatile function, but it would replace a stable one with its result.
             Reads::Anything => {
-                Reuse::UntilAnyDdl.only_if(expr.is_volatile_node() || StableCall::of(expr).is_some())
+                // The body of a user-defined function resolves its names when it runs.
+                let reuse =
+                    if callee_of(expr).is_some() { Reuse::UntilItsObjectsChange } else { Reuse::UntilAnyDdl };
+                reuse.only_if(expr.is_volatile_node() || StableCall::of(expr).is_some())
             }
         }
     }

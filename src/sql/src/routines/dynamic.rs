@@ -43,6 +43,10 @@ pub(super) struct KeptStatements {
 }
 
 impl KeptStatements {
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Prepared>> {
+        self.statements.iter().map(|(_, statement)| statement)
+    }
+
     fn take(&mut self, key: &Key) -> Option<Arc<Prepared>> {
         Some(self.statements.remove(self.statements.iter().rposition(|(it, _)| it == key)?).1)
     }

@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
 use quiver_base::{Result, SqlType};
 use quiver_catalog::{Routine, RoutineVolatility};
 use quiver_functions::{Effect, Footprint, Function, Properties};
+use quiver_types::oids::relation_of_row_type;
 use quiver_types::{only_value, to_datafusion};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -54,6 +55,10 @@ impl Binder {
         let RoutineCall { callee, args, .. } = call;
         let routine = &callee.routine;
         self.reads.calls.lock().push(routine.clone());
+        // The statement need not have looked up the relation whose columns such a type has.
+        if callee.parameters.iter().chain([&callee.result]).any(has_row_of_relation) {
+            self.reads.note_all();
+        }
         let reads_changed_setting = self.reads_changed_setting(routine);
         let changes_setting = crate::routine_words::changes_setting(&self.database, routine);
         if changes_setting {
@@ -133,6 +138,13 @@ impl Analyzer<'_> {
         });
         filter(plan, always.udf().call(kept))
     }
+}
+
+/// Whether a type is the row type of a table or a view, or contains one.
+fn has_row_of_relation(ty: &SqlType) -> bool {
+    let SqlType::Record(row) = ty.leaf() else { return false };
+    row.oid.and_then(relation_of_row_type).is_some()
+        || row.fields.iter().any(|(_, ty)| has_row_of_relation(ty))
 }
 
 /// Whether each column of a plan is computed by a call that may change something.
