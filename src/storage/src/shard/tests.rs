@@ -76,6 +76,37 @@ fn snapshots_see_what_was_committed_by_their_time() {
 }
 
 #[test]
+fn commits_in_place_change_no_snapshot_and_no_pending_checkpoint() {
+    let shard = Shard::new(ShardId(1), env());
+    for id in 1..=6u64 {
+        shard.commit(Timestamp(id), insert(&[Row::new(id, id as i64)]), None);
+        if id == 3 {
+            let flush = shard.flush_job().unwrap();
+            let publish = shard.run_job(&flush, &layout(), Timestamp(id), &JobControl::default()).unwrap();
+            assert_eq!(shard.publish(&publish), PublishOutcome::Done);
+        }
+    }
+    // Replaces the rows of the segment and of the memtable in turn. The new rows also cause merges of chunks.
+    let replace = |id: u64| {
+        let write = ShardWrite { deletes: vec![RowId(id - 6)], ..insert(&[Row::new(id, id as i64)]) };
+        shard.commit(Timestamp(id), write, None);
+    };
+    // The snapshots' timestamp is above all commits, so only a copy can hide the later ones.
+    let snapshot = || shard.snapshot(Timestamp(100), None);
+    let (before, address) = (snapshot(), Arc::as_ptr(&shard.version()));
+    for id in 7..=12 {
+        replace(id);
+        assert_eq!(Arc::as_ptr(&shard.version()), address, "the version is changed in place");
+    }
+    assert_eq!(keys(&before), [1, 2, 3, 4, 5, 6]);
+
+    let (state, pending) = (shard.encode_state()(), shard.encode_state());
+    (13..=18).for_each(replace);
+    assert_eq!(pending(), state);
+    assert_eq!(keys(&snapshot()), [13, 14, 15, 16, 17, 18]);
+}
+
+#[test]
 fn a_transaction_sees_what_it_staged_and_others_do_not() {
     let shard = Shard::new(ShardId(1), env());
     shard.commit(Timestamp(1), insert(&[Row::new(1, 1), Row::new(2, 2)]), None);
