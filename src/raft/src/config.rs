@@ -26,7 +26,7 @@ pub struct RaftConfig {
     pub tick: Duration,
     /// The clock that measures leader leases.
     pub clock: Clock,
-    /// The interval between a leader's heartbeats, in ticks.
+    /// The interval between a leader's heartbeats, in ticks. An idle learner gets them less often.
     pub heartbeat_ticks: usize,
     /// The election timeout, in ticks. A follower that hears from no leader for this long, plus up to 50% at random, campaigns.
     pub election_ticks: usize,

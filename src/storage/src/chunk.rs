@@ -28,8 +28,8 @@ use std::sync::{Arc, OnceLock};
 
 /// A chunk of at least this many bytes is no longer merged with its neighbours.
 pub(crate) const KEPT_BYTES: usize = if cfg!(test) { 2 << 10 } else { 4 << 20 };
-/// A chunk of at least this many bytes caches the results of filters. It lasts until as many rows have arrived again, and it may
-/// last until the flush.
+/// A chunk of at least this many bytes caches the results of filters. Such a chunk is not merged before as many rows have arrived
+/// again, and may stay until the flush.
 const FILTER_CACHE_BYTES: usize = KEPT_BYTES / if cfg!(test) { 1 } else { 16 };
 
 /// The commit timestamps of a chunk's rows.
