@@ -5,18 +5,26 @@
 
 use crate::{Error, Result, SqlState};
 use parking_lot::Mutex;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 
 /// The maximum number of times that one reservation evicts caches. Another thread can take the freed memory first.
 const EVICTIONS_MAX: usize = 8;
 
 /// The anonymous memory of this process, which a container's limit cannot reclaim. The figure is only available on Linux.
 pub fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kilobytes =
-        status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?.split_whitespace().next()?;
-    Some(kilobytes.parse::<u64>().ok()? << 10)
+    // The file is read several times a second, and opening it costs more than reading it.
+    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+    let mut line = [0; 256];
+    let length = STATM.as_ref()?.read_at(&mut line, 0).ok()?;
+    let mut pages = str::from_utf8(&line[..length]).ok()?.split(' ').map(|it| it.parse::<u64>().ok());
+    let (resident, shared) = (pages.nth(1)??, pages.next()??);
+    // SAFETY: the call only returns a number.
+    let page_bytes = u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
+    // The program's own code counts as shared, so a kernel that reports no shared pages does not tell the two kinds apart.
+    (shared > 0).then(|| resident.saturating_sub(shared) * page_bytes)
 }
 
 /// A shared limit in bytes.
@@ -367,6 +375,19 @@ impl Drop for Reservation {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn resident_bytes_are_the_anonymous_pages() {
+        let agrees = |_| {
+            let status = std::fs::read_to_string("/proc/self/status").expect("Linux has the file");
+            let field = status.split("RssAnon:").nth(1).and_then(|rest| rest.split_whitespace().next());
+            let kilobytes: u64 = field.and_then(|it| it.parse().ok()).expect("the file has the field");
+            resident_bytes().is_some_and(|bytes| bytes.abs_diff(kilobytes << 10) < 1 << 20)
+        };
+        // Other tests may allocate between the two readings.
+        assert!((0..1_000).any(agrees));
+    }
 
     #[test]
     fn a_reservation_is_refused_past_the_limit_and_given_back_on_drop() {
