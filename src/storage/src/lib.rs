@@ -8,6 +8,7 @@ mod columns;
 mod copy_on_write;
 mod counters;
 mod damage;
+mod encoded_keys;
 mod env;
 mod expiry;
 mod filter;
@@ -69,7 +70,7 @@ pub use search::{
     Traversals, VectorQuery, remote_segments, search_without_helpers, side_by_side,
 };
 pub use segment::{
-    BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
+    BuiltIndex, DeletesRef, IndexedRows, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
     SegmentWriter,
 };
 pub use shard::Findings;

@@ -1,14 +1,15 @@
 //! Key lookups in a key file that stays in a remote store. The file has only one checksum, so the footer of the segment's Parquet
 //! object holds the range of its keys and a directory of its pages. The range also lets large writes skip lookups in local files.
 
+use super::Segment;
+use super::keys::KeyMatch;
 use super::remote_object::Reading;
-use super::{KeyMatch, Segment};
 use crate::KeyDef;
 use crate::caches::block_lru::Access;
+use crate::encoded_keys::{EncodedKeys, key_prefix};
 use crate::indexes::lookup::key_index::{HASH_BYTES, POSITION_BYTES, entry_ranges};
 use crate::objects::ObjectRef;
 use parquet::file::metadata::KeyValue;
-use quiver_base::key::key_hash;
 use quiver_base::{Error, Result};
 use std::ops::Range;
 
@@ -21,8 +22,6 @@ const KEYS_MAX: usize = 32;
 
 /// A smaller file gets no key range, because downloading it takes no longer than downloading the footer that holds the range.
 const BOUNDED_BYTES_MIN: u64 = 16 << 10;
-/// A range compares only this many bytes of each key.
-const BOUND_BYTES: usize = 16;
 
 fn property_name(kind: &str, file: &ObjectRef) -> String {
     format!("quiver.{kind}.{}", file.path.rsplit('/').next().unwrap_or_default())
@@ -43,19 +42,13 @@ pub(super) struct KeyRange {
 impl KeyRange {
     pub(super) const EMPTY: KeyRange = KeyRange { least: u128::MAX, greatest: 0 };
 
-    fn prefix(key: &[u8]) -> u128 {
-        let (mut prefix, length) = ([0; BOUND_BYTES], key.len().min(BOUND_BYTES));
-        prefix[..length].copy_from_slice(&key[..length]);
-        u128::from_be_bytes(prefix)
-    }
-
     pub(super) fn add(&mut self, key: &[u8]) {
-        let prefix = KeyRange::prefix(key);
+        let prefix = key_prefix(key);
         (self.least, self.greatest) = (self.least.min(prefix), self.greatest.max(prefix));
     }
 
-    pub(super) fn contains(self, key: &[u8]) -> bool {
-        (self.least..=self.greatest).contains(&KeyRange::prefix(key))
+    pub(super) fn contains(self, prefix: u128) -> bool {
+        (self.least..=self.greatest).contains(&prefix)
     }
 
     /// The footer's entry for the file of these keys, if that is large enough to need one.
@@ -117,18 +110,18 @@ impl Segment {
     pub(super) fn cold_key_candidates(
         &self,
         key: &KeyDef,
-        wanted: &[&[u8]],
+        keys: &EncodedKeys,
     ) -> Result<Option<Vec<KeyMatch>>> {
         let Some(file) = self.cold_key_file(key).filter(|file| file.bytes >= BOUNDED_BYTES_MIN) else {
             return Ok(None);
         };
-        if wanted.is_empty() {
+        if keys.wanted().next().is_none() {
             return Ok(Some(Vec::new()));
         }
         let data = self.data()?;
         let range = self.key_range(file)?;
-        let possible = wanted.iter().enumerate().filter(|(_, key)| range.is_none_or(|it| it.contains(key)));
-        let possible: Vec<(usize, u64)> = possible.map(|(at, key)| (at, key_hash(key))).collect();
+        let possible = keys.wanted().filter(|(_, key)| range.is_none_or(|it| it.contains(key.prefix)));
+        let possible: Vec<(usize, u64)> = possible.map(|(at, key)| (at, key.hash)).collect();
         if possible.is_empty() {
             return Ok(Some(Vec::new()));
         }

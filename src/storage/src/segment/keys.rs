@@ -2,6 +2,7 @@
 
 use super::Segment;
 use super::parts::named;
+use crate::encoded_keys::EncodedKeys;
 use crate::indexes::lookup::key_index::{KeyIndex, KeyIndexBuilder};
 use crate::objects::ObjectRef;
 use crate::{KeyDef, TableLayout};
@@ -14,18 +15,23 @@ const BOUNDED_KEYS_MIN: usize = 32;
 
 /// A row that has a wanted key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeyMatch {
+pub(crate) struct KeyMatch {
     /// The index of the key in the list of wanted keys.
-    pub wanted: usize,
+    pub(crate) wanted: usize,
     /// The row's position.
-    pub position: u32,
+    pub(crate) position: u32,
 }
 
 impl Segment {
-    /// Finds the rows, including dead rows, whose key equals one of `wanted`. The keys must be encoded by
-    /// [`crate::encode_key`]. A segment that has no file for the key builds an index in memory on first use.
-    pub fn find_keys(&self, layout: &TableLayout, key: &KeyDef, wanted: &[&[u8]]) -> Result<Vec<KeyMatch>> {
-        let mut found = self.key_candidates(layout, key, wanted)?;
+    /// Finds the rows, including dead rows, whose key equals one of `keys`. A segment that has no file for the key builds
+    /// an index in memory on first use.
+    pub(crate) fn find_keys(
+        &self,
+        layout: &TableLayout,
+        key: &KeyDef,
+        keys: &EncodedKeys,
+    ) -> Result<Vec<KeyMatch>> {
+        let mut found = self.key_candidates(layout, key, keys)?;
         if found.is_empty() {
             return Ok(found);
         }
@@ -46,7 +52,7 @@ impl Segment {
         let mut row = 0;
         found.retain(|candidate| {
             bytes.clear();
-            let same = encoder.encode(row, &mut bytes) && bytes == wanted[candidate.wanted];
+            let same = encoder.encode(row, &mut bytes) && keys.matches(candidate.wanted, &bytes);
             row += 1;
             same
         });
@@ -54,16 +60,21 @@ impl Segment {
     }
 
     /// The rows that have the hash of a wanted key.
-    fn key_candidates(&self, layout: &TableLayout, key: &KeyDef, wanted: &[&[u8]]) -> Result<Vec<KeyMatch>> {
-        if let Some(found) = self.cold_key_candidates(key, wanted)? {
+    fn key_candidates(
+        &self,
+        layout: &TableLayout,
+        key: &KeyDef,
+        keys: &EncodedKeys,
+    ) -> Result<Vec<KeyMatch>> {
+        if let Some(found) = self.cold_key_candidates(key, keys)? {
             return Ok(found);
         }
-        let file = self.meta.key_file(key).filter(|_| self.is_local() && wanted.len() >= BOUNDED_KEYS_MIN);
+        let file = self.meta.key_file(key).filter(|_| self.is_local() && keys.len() >= BOUNDED_KEYS_MIN);
         let range = file.map(|file| self.key_range(file)).transpose()?.flatten();
-        let possible = wanted.iter().enumerate().filter(|(_, key)| range.is_none_or(|it| it.contains(key)));
+        let possible = keys.wanted().filter(|(_, key)| range.is_none_or(|it| it.contains(key.prefix)));
         let (index, mut found) = (self.key_index(layout, key)?, Vec::new());
-        for (wanted, bytes) in possible {
-            found.extend(index.candidates(key_hash(bytes)).map(|position| KeyMatch { wanted, position }));
+        for (wanted, key) in possible {
+            found.extend(index.candidates(key.hash).map(|position| KeyMatch { wanted, position }));
         }
         index.intact()?;
         Ok(found)

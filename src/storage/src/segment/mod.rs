@@ -39,7 +39,6 @@ mod writer;
 pub(crate) use cold::{ColdSource, Prefetch, cold_lists_id, index_of_graph};
 pub(crate) use cold_vectors::{ColdVectors, is_ranged};
 pub use extend::IndexedRows;
-pub use keys::KeyMatch;
 pub(crate) use loans::Loans;
 pub(crate) use meta::LookupFile;
 pub use meta::{DeletesRef, SegmentMeta};

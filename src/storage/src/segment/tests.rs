@@ -12,6 +12,7 @@ mod round_trip;
 mod shortened;
 mod vectors;
 
+use crate::encoded_keys::EncodedKeys;
 use crate::objects::{Objects, RealFs};
 use crate::{
     ColumnDef, KeyDef, Segment, SegmentMeta, SegmentWriter, StorageEnv, StorageOptions, TableLayout,

@@ -2,6 +2,7 @@
 
 use crate::chunk::Chunk;
 use crate::columns::{batch_of, schema_of};
+use crate::encoded_keys::EncodedKeys;
 use crate::indexes::ordered::OrderIndex;
 use crate::memtable::{ChunkRows, MemChunk};
 use crate::version::sealed::Sealed;
@@ -9,7 +10,7 @@ use crate::visibility::{Alive, InMemory};
 use crate::{ColumnDef, KeyDef, OrderDef, TableLayout};
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
-use quiver_base::key::{KeyEncoder, key_hash};
+use quiver_base::key::KeyEncoder;
 use quiver_base::{ColumnId, Error, Result, RowId, Timestamp};
 use std::borrow::Cow;
 use std::ops::Range;
@@ -148,13 +149,10 @@ impl Part {
         match self {
             Part::Memory(rows) => in_memory(&rows.chunk, layout, key, keys, is_visible),
             Part::Segment(sealed) => {
-                let present: Vec<usize> =
-                    (0..keys.bytes.len()).filter(|at| keys.bytes[*at].is_some()).collect();
-                let wanted: Vec<&[u8]> = keys.bytes.iter().flatten().map(Vec::as_slice).collect();
                 let mut found = Vec::new();
-                for hit in sealed.segment.find_keys(layout, key, &wanted)? {
+                for hit in sealed.segment.find_keys(layout, key, keys)? {
                     if is_visible(hit.position)? {
-                        found.push((present[hit.wanted], hit.position));
+                        found.push((hit.wanted, hit.position));
                     }
                 }
                 Ok(found)
@@ -229,38 +227,6 @@ impl Part {
     }
 }
 
-/// Keys as bytes, with their hashes; `None` where a value is NULL.
-#[derive(Debug)]
-pub(crate) struct EncodedKeys {
-    bytes: Vec<Option<Vec<u8>>>,
-    hashes: Vec<Option<u64>>,
-}
-
-impl EncodedKeys {
-    /// Encodes keys from one array for each key column.
-    pub(crate) fn new(columns: &[ArrayRef]) -> Result<EncodedKeys> {
-        let encoder = KeyEncoder::new(columns)?;
-        let rows = columns.first().map_or(0, |column| column.len());
-        let encode = |row| {
-            let mut key = Vec::new();
-            encoder.encode(row, &mut key).then_some(key)
-        };
-        let bytes: Vec<Option<Vec<u8>>> = (0..rows).map(encode).collect();
-        let hashes = bytes.iter().map(|key| key.as_deref().map(key_hash)).collect();
-        Ok(EncodedKeys { bytes, hashes })
-    }
-
-    /// The number of keys.
-    pub(crate) fn len(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// Excludes a key that has been found from further searches.
-    pub(crate) fn forget(&mut self, at: usize) {
-        (self.bytes[at], self.hashes[at]) = (None, None);
-    }
-}
-
 /// Finds the last visible row with each key in a chunk. The earlier versions of a frequently updated row are not examined.
 fn in_memory(
     chunk: &Chunk,
@@ -271,8 +237,8 @@ fn in_memory(
 ) -> Result<Vec<(usize, u32)>> {
     let index = chunk.keys(layout, key)?;
     let (mut found, mut encoder, mut bytes) = (Vec::new(), None, Vec::new());
-    for (at, hash) in keys.hashes.iter().enumerate() {
-        for row in hash.iter().flat_map(|hash| index.positions(*hash)) {
+    for (at, wanted) in keys.wanted() {
+        for row in index.positions(wanted.hash) {
             if !is_visible(row)? {
                 continue;
             }
@@ -288,7 +254,7 @@ fn in_memory(
                 }
             };
             // Another key may have the same hash.
-            if is_whole && keys.bytes[at].as_deref() == Some(&bytes[..]) {
+            if is_whole && keys.matches(at, &bytes) {
                 found.push((at, row));
                 break;
             }

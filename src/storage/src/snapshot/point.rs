@@ -1,8 +1,9 @@
 //! Finds individual rows by key or by row id, and fetches their columns.
 
-use super::part::{EncodedKeys, Part};
+use super::part::Part;
 use super::{Locator, Snapshot};
 use crate::columns::{batch_of, schema_of};
+use crate::encoded_keys::EncodedKeys;
 use crate::io_threads::overlapped;
 use crate::{KeyDef, TableLayout};
 use arrow::array::{Array, ArrayRef};

@@ -62,7 +62,11 @@ fn read_all(segment: &Segment, layout: &TableLayout) -> Result<()> {
     segment.graph(IndexId(60))?;
     segment.graph(IndexId(61))?;
     segment.index_vectors(IndexId(61))?;
-    segment.find_keys(layout, &layout.keys[0], &[&[1]])?;
+    segment.find_keys(
+        layout,
+        &layout.keys[0],
+        &EncodedKeys::new(&[Arc::new(Int32Array::from(vec![-1]))])?,
+    )?;
     segment.read(layout, &[ColumnId(1), ColumnId(2)], 0..segment.rows())?;
     Ok(())
 }

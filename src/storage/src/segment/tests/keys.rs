@@ -33,17 +33,16 @@ proptest! {
         let (_, wanted_batch) = table(&wanted);
         for key in &layout.keys {
             let (stored, wanted) = (columns(&batch, key), columns(&wanted_batch, key));
-            let wanted: Vec<Vec<u8>> =
-                (0..wanted[0].len()).filter_map(|row| encode_key(&wanted, row).unwrap()).collect();
             let mut expected = Vec::new();
-            for (at, wanted) in wanted.iter().enumerate() {
+            for at in 0..wanted[0].len() {
+                let Some(bytes) = encode_key(&wanted, at).unwrap() else { continue };
                 for row in 0..rows.len() {
-                    if encode_key(&stored, row).unwrap().as_ref() == Some(wanted) {
+                    if encode_key(&stored, row).unwrap().as_ref() == Some(&bytes) {
                         expected.push((at, row as u32));
                     }
                 }
             }
-            let wanted: Vec<&[u8]> = wanted.iter().map(Vec::as_slice).collect();
+            let wanted = EncodedKeys::new(&wanted).unwrap();
             let found = segment.find_keys(&layout, key, &wanted).unwrap();
             let found: Vec<_> = found.iter().map(|found| (found.wanted, found.position)).collect();
             prop_assert_eq!(found, expected);
@@ -60,9 +59,7 @@ fn many_keys_are_found_up_to_both_ends_of_the_range() {
     assert!(segment.key_range(segment.meta().key_file(key).unwrap()).unwrap().is_some());
     let positions = |values: std::ops::Range<i32>| {
         let values: [ArrayRef; 1] = [Arc::new(Int32Array::from_iter_values(values))];
-        let wanted: Vec<_> =
-            (0..values[0].len()).filter_map(|row| encode_key(&values, row).unwrap()).collect();
-        let found = segment.find_keys(&layout, key, &wanted.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        let found = segment.find_keys(&layout, key, &EncodedKeys::new(&values).unwrap());
         found.unwrap().iter().map(|it| it.position).collect::<Vec<_>>()
     };
     assert_eq!(positions(-1_100..-998), [0, 1]);
@@ -76,8 +73,8 @@ fn a_key_over_other_columns_is_not_taken_for_the_stored_one() {
     let (layout, batch) = table(&[(Some(1), Some("x".into())), (Some(2), Some("x".into()))]);
     let segment = open(&fixture.env, &write(&fixture.env, &layout, &batch, 2));
     let other = key(50, &[2]);
-    let wanted = encode_key(&columns(&batch, &other), 0).unwrap().unwrap();
-    assert_eq!(segment.find_keys(&layout, &other, &[&wanted]).unwrap().len(), 2);
+    let wanted = EncodedKeys::new(&columns(&batch.slice(0, 1), &other)).unwrap();
+    assert_eq!(segment.find_keys(&layout, &other, &wanted).unwrap().len(), 2);
 }
 
 #[test]
@@ -88,11 +85,11 @@ fn an_index_made_in_memory_is_made_once_and_charged() {
     layout.keys.clear();
     let segment = open(&fixture.env, &write(&fixture.env, &layout, &batch, 500));
     let late = key(60, &[1]);
-    let wanted = encode_key(&columns(&batch, &late), 321).unwrap().unwrap();
-    assert_eq!(segment.find_keys(&layout, &late, &[&wanted]).unwrap()[0].position, 321);
+    let wanted = EncodedKeys::new(&columns(&batch.slice(321, 1), &late)).unwrap();
+    assert_eq!(segment.find_keys(&layout, &late, &wanted).unwrap()[0].position, 321);
     let charged = fixture.env.memory.used_bytes();
     assert!(charged >= 12_000, "{charged}");
     let newer = segment.with_meta(segment.meta().clone());
-    assert_eq!(newer.find_keys(&layout, &late, &[&wanted]).unwrap().len(), 1);
+    assert_eq!(newer.find_keys(&layout, &late, &wanted).unwrap().len(), 1);
     assert_eq!(fixture.env.memory.used_bytes(), charged);
 }

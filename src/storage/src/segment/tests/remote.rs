@@ -37,11 +37,11 @@ fn a_failing_network_costs_time_only() {
     // Another node, which has cached nothing yet.
     let env = open_env(&reader_dir);
     let segment = open(&env, &meta);
-    let wanted = crate::encode_key(&batch.columns()[..1], 321).unwrap().unwrap();
+    let wanted = EncodedKeys::new(&[batch.column(0).slice(321, 1)]).unwrap();
     for _ in 0..2 {
         store.inject(Fault::Fail, 2);
         assert_eq!(segment.read(&layout, &[ColumnId(1), ColumnId(2)], 0..500).unwrap(), batch);
-        assert_eq!(segment.find_keys(&layout, &layout.keys[0], &[&wanted]).unwrap()[0].position, 321);
+        assert_eq!(segment.find_keys(&layout, &layout.keys[0], &wanted).unwrap()[0].position, 321);
         segment.verify().unwrap();
     }
     drop(segment);

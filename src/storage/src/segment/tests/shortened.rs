@@ -20,10 +20,10 @@ fn every_file_of_a_segment_may_become_shorter_at_any_time() {
     let batch = batch(&layout, vec![Arc::new(Int32Array::from_iter_values(0..5000)), Arc::new(vectors)]);
     let meta = write(&env, &layout, &batch, 500);
     let segment = open(&env, &meta);
-    let wanted = crate::encode_key(&batch.columns()[..1], 321).unwrap().unwrap();
+    let wanted = EncodedKeys::new(&[batch.column(0).slice(321, 1)]).unwrap();
     let read_rows = || segment.read(&layout, &[ColumnId(1)], 0..5000).map(|read| read.num_rows());
     let read_vectors = || segment.read(&layout, &[ColumnId(2)], 4000..5000).map(|read| read.num_rows());
-    let find = || segment.find_keys(&layout, &layout.keys[0], &[&wanted]).map(|found| found.len());
+    let find = || segment.find_keys(&layout, &layout.keys[0], &wanted).map(|found| found.len());
     type Case<'a> = (&'a ObjectRef, &'a dyn Fn() -> Result<usize>, usize);
     let cases: [Case<'_>; 3] =
         [(&meta.data, &read_rows, 5000), (&meta.data, &read_vectors, 1000), (&meta.keys[0].2, &find, 1)];
