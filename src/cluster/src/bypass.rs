@@ -19,7 +19,7 @@ mod placeholders;
 pub use gateway::{ParcelKeeper, WithheldVectors};
 pub use leader::{GatewayLink, Parcel};
 pub(crate) use placeholders::placeholder_bytes;
-pub use placeholders::{PLACEHOLDER_DIM_MIN, placeholders, ticket_of};
+pub use placeholders::{PLACEHOLDER_DIM_MIN, placeholders, single_placeholders, ticket_of};
 
 use crate::layout::Layouts;
 use crate::replica::Replica;

@@ -73,7 +73,8 @@ pub use backup::{
     BackupInfo, BackupProgress, Backups, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment,
 };
 pub use bypass::{
-    Bypass, GatewayLink, PLACEHOLDER_DIM_MIN, Parcel, ParcelKeeper, WithheldVectors, placeholders, ticket_of,
+    Bypass, GatewayLink, PLACEHOLDER_DIM_MIN, Parcel, ParcelKeeper, WithheldVectors, placeholders,
+    single_placeholders, ticket_of,
 };
 pub use cluster::Cluster;
 pub use cluster::bucket::{BucketSync, fill_from_bucket};

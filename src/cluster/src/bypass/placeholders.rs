@@ -6,33 +6,74 @@
 //! Between nodes, a column with placeholders is *packed* as a binary one. Each value is a ticket, or the elements of a real
 //! vector.
 
-use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, FixedSizeListArray, Float32Array, RecordBatch};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BinaryArray, FixedSizeListArray, Float32Array, PrimitiveArray, RecordBatch,
+};
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, FieldRef, Float16Type, Float32Type, Schema};
+use arrow::datatypes::{ArrowPrimitiveType, DataType, FieldRef, Float16Type, Float32Type, Schema};
 use quiver_base::{ColumnId, Error, FIELD_ID_KEY, Result, array_bytes};
 use quiver_storage::{TableLayout, batch_of};
+use std::convert::identity;
+use std::iter::repeat_n;
+use std::ops::Range;
 use std::sync::Arc;
+
+type Half = <Float16Type as ArrowPrimitiveType>::Native;
 
 /// Shorter vectors are never withheld.
 pub const PLACEHOLDER_DIM_MIN: usize = 16;
 /// A half-precision float represents every integer of this many bits exactly.
 const DIGIT_BITS: u32 = 11;
+/// The elements of a placeholder that have a meaning. The others may have any value.
+const HEAD_ELEMENTS: usize = 4;
+
+fn head(ticket: u32) -> [f32; HEAD_ELEMENTS] {
+    let digit = |at: u32| ((ticket >> (at * DIGIT_BITS)) & ((1 << DIGIT_BITS) - 1)) as f32;
+    [f32::NAN, digit(0), digit(1), digit(2)]
+}
+
+fn item_and_dimension(ty: &DataType) -> Result<(&FieldRef, i32)> {
+    match ty {
+        DataType::FixedSizeList(item, length) => Ok((item, *length)),
+        _ => Err(Error::internal("a placeholder needs a dimension")),
+    }
+}
 
 /// A column of the Arrow type of a `vector(n)` or a `halfvec(n)`, with a placeholder for each ticket and NULL for each `None`.
 /// The dimension is at least [`PLACEHOLDER_DIM_MIN`].
 pub fn placeholders(ty: &DataType, tickets: &[Option<u32>]) -> Result<FixedSizeListArray> {
-    let DataType::FixedSizeList(item, length) = ty else {
-        return Err(Error::internal("a placeholder needs a dimension"));
+    let (item, length) = item_and_dimension(ty)?;
+    let elements: ArrayRef = match item.data_type() {
+        DataType::Float16 => Arc::new(padded_heads::<Float16Type>(tickets, length as usize, Half::from_f32)),
+        _ => Arc::new(padded_heads::<Float32Type>(tickets, length as usize, identity)),
     };
-    let mut floats = vec![0.0; tickets.len() * *length as usize];
-    for (elements, ticket) in floats.chunks_exact_mut(*length as usize).zip(tickets) {
-        let Some(ticket) = ticket else { continue };
-        let digit = |at: u32| ((ticket >> (at * DIGIT_BITS)) & ((1 << DIGIT_BITS) - 1)) as f32;
-        elements[..4].copy_from_slice(&[f32::NAN, digit(0), digit(1), digit(2)]);
-    }
     let nulls = tickets.contains(&None).then(|| tickets.iter().map(Option::is_some).collect());
-    let elements = cast(&Float32Array::from(floats), item.data_type())?;
-    Ok(FixedSizeListArray::try_new(item.clone(), *length, elements, nulls)?)
+    Ok(FixedSizeListArray::try_new(item.clone(), length, elements, nulls)?)
+}
+
+fn padded_heads<T: ArrowPrimitiveType>(
+    tickets: &[Option<u32>],
+    dim: usize,
+    convert: impl Fn(f32) -> T::Native,
+) -> PrimitiveArray<T> {
+    let mut all = vec![T::Native::default(); tickets.len() * dim];
+    for (elements, ticket) in all.chunks_exact_mut(dim).zip(tickets) {
+        let Some(ticket) = ticket else { continue };
+        elements[..HEAD_ELEMENTS].copy_from_slice(&head(*ticket).map(&convert));
+    }
+    PrimitiveArray::new(all.into(), None)
+}
+
+/// Like [`placeholders`], but with a column of one row for each ticket. These overlap in memory, so that each costs only its head.
+pub fn single_placeholders(ty: &DataType, tickets: Range<u32>) -> Result<Vec<FixedSizeListArray>> {
+    let (item, length) = item_and_dimension(ty)?;
+    let (count, dim) = (tickets.len(), length as usize);
+    let floats = Float32Array::from_iter_values(tickets.flat_map(head).chain(repeat_n(0.0, dim)));
+    let elements = cast(&floats, item.data_type())?;
+    let single = |at: usize| {
+        Ok(FixedSizeListArray::try_new(item.clone(), length, elements.slice(at * HEAD_ELEMENTS, dim), None)?)
+    };
+    (0..count).map(single).collect()
 }
 
 /// The ticket of a row of a `vector` or a `halfvec` column, if it is a placeholder.
@@ -46,7 +87,7 @@ pub fn ticket_of(column: &FixedSizeListArray, row: usize) -> Option<u32> {
     if dim < PLACEHOLDER_DIM_MIN || column.is_null(row) || !element(0)?.is_nan() {
         return None;
     }
-    (1..4).rev().try_fold(0, |ticket: u32, at| Some((ticket << DIGIT_BITS) | element(at)? as u32))
+    (1..HEAD_ELEMENTS).rev().try_fold(0, |ticket: u32, at| Some((ticket << DIGIT_BITS) | element(at)? as u32))
 }
 
 fn tickets_in(column: &dyn Array) -> impl Iterator<Item = u32> {
@@ -179,6 +220,11 @@ mod tests {
                 assert_eq!(ticket_of(&column, row), ticket);
                 assert_eq!(ticket_of(&column.slice(row, 1), 0), ticket);
             }
+            let singles = single_placeholders(&ty, 2_040..2_050).unwrap();
+            let singles: Vec<&dyn Array> = singles.iter().map(|it| it as &dyn Array).collect();
+            let column = arrow::compute::concat(&singles).unwrap();
+            assert_eq!(*column.data_type(), ty);
+            assert!(tickets_in(&column).eq(2_040..2_050));
         }
         let zeros = [Some([Some(0.0); PLACEHOLDER_DIM_MIN])];
         let column =

@@ -4,7 +4,7 @@ use super::{BoundInsert, Source};
 use crate::dml::values::Cell;
 use datafusion::scalar::ScalarValue;
 use quiver_base::{Result, SqlType};
-use quiver_cluster::{Parcel, Txn, placeholders, ticket_of};
+use quiver_cluster::{Parcel, Txn, single_placeholders, ticket_of};
 use quiver_types::vector::dense_column;
 use quiver_types::{from_datafusion, only_value};
 use std::sync::Arc;
@@ -22,9 +22,9 @@ pub(crate) fn placeholder_params<'a>(
     let mut values = Vec::with_capacity(types.len());
     // Neighbours of one type share an array.
     for alike in types.chunk_by(|a, b| a == b) {
-        let tickets: Vec<_> = (values.len() as u32..).take(alike.len()).map(Some).collect();
-        let column = placeholders(&alike[0].arrow_type(), &tickets)?;
-        values.extend((0..alike.len()).map(|row| ScalarValue::FixedSizeList(Arc::new(column.slice(row, 1)))));
+        let tickets = values.len() as u32..(values.len() + alike.len()) as u32;
+        let singles = single_placeholders(&alike[0].arrow_type(), tickets)?;
+        values.extend(singles.into_iter().map(|it| ScalarValue::FixedSizeList(Arc::new(it))));
     }
     Ok(values)
 }
