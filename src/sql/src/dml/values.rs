@@ -2,7 +2,8 @@
 
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::{RowExpr, Run, evaluate_over};
-use arrow::array::{Array, ArrayRef, new_null_array};
+use arrow::array::{Array, ArrayRef, FixedSizeListArray, new_null_array};
+use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::sql::sqlparser::ast::{self, CastKind, UnaryOperator, Value, ValueWithSpan};
 use quiver_analyzer::bind::{Binder, Clause, about_literal};
@@ -244,15 +245,18 @@ impl Evaluation<'_> {
         if values[0].is_null() {
             return Ok(new_null_array(&ty.arrow_type(), values.len()));
         }
-        let parts = values.iter().map(|value| value.to_array().map_err(from_datafusion));
-        let values = joined(&parts.collect::<Result<Vec<_>>>()?)?;
-        // The Arrow type of such a vector has the column's dimension, so the cast would only copy it.
-        if matches!(ty, SqlType::Vector(Some(_)) | SqlType::Halfvec(Some(_)))
-            && *from == without_modifier(ty)
-            && *values.data_type() == ty.arrow_type()
+        if *from == without_modifier(ty)
+            && let Some(vectors) = fitting_vectors(values, ty)?
         {
-            return Ok(values);
+            return Ok(vectors);
         }
+        // Primitive values need no array each.
+        let values = if values[0].data_type().is_primitive() {
+            ScalarValue::iter_to_array(values.iter().copied().cloned()).map_err(from_datafusion)?
+        } else {
+            let parts = values.iter().map(|value| value.to_array().map_err(from_datafusion));
+            joined(&parts.collect::<Result<Vec<_>>>()?)?
+        };
         cast_array(&values, from, ty, CastContext::Assignment, self.run.binder.style())
     }
 
@@ -269,6 +273,27 @@ impl Evaluation<'_> {
         let columns = evaluate_over(self.run, std::iter::once(expr), &schema, &nothing).await?;
         Ok(arrow::compute::cast(&columns[0], &ty.arrow_type())?)
     }
+}
+
+/// A `vector(n)` or `halfvec(n)` column, if all values have that dimension. A cast would only copy their elements a second time.
+fn fitting_vectors(values: &[&ScalarValue], ty: &SqlType) -> Result<Option<ArrayRef>> {
+    if !matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_)) {
+        return Ok(None);
+    }
+    let DataType::FixedSizeList(item, dim) = ty.arrow_type() else { return Ok(None) };
+    let mut parts = Vec::with_capacity(values.len());
+    for value in values {
+        let elements = match value {
+            ScalarValue::List(list) => list.value(0),
+            ScalarValue::FixedSizeList(list) => list.value(0),
+            _ => return Ok(None),
+        };
+        if elements.len() != dim as usize || elements.data_type() != item.data_type() {
+            return Ok(None);
+        }
+        parts.push(elements);
+    }
+    Ok(Some(Arc::new(FixedSizeListArray::try_new(item, dim, joined(&parts)?, None)?)))
 }
 
 fn joined(parts: &[ArrayRef]) -> Result<ArrayRef> {
