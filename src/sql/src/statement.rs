@@ -57,7 +57,7 @@ use std::sync::{Arc, OnceLock};
 pub(crate) const TEXT_COPIES: usize = 24;
 
 /// A prepared statement keeps the plans for so many other search paths, sets of policies or time zones.
-const EARLIER_PLANS_MAX: usize = 8;
+const EARLIER_PLANS_MAX: usize = 128;
 
 /// Each plan has its part of the allowance that all sessions share.
 type EarlierPlans = RecentPlans<(Arc<Plan>, Reservation), EARLIER_PLANS_MAX>;

@@ -83,8 +83,11 @@ impl Analyzed {
         suits: impl Fn(&Arc<Plan>) -> bool,
     ) -> Option<Arc<Plan>> {
         let mut earlier = self.earlier.lock();
-        earlier.retain(|(plan, _)| !plan.is_outdated(ctx));
         let found = earlier.find(|(plan, _)| suits(plan)).map(|(plan, _)| plan.clone());
+        // After any DDL, this compares the objects of every plan, which is cheap only beside a new analysis.
+        if found.is_none() {
+            earlier.retain(|(plan, _)| !plan.is_outdated(ctx));
+        }
         let bytes = statement_bytes(&self.parsed.sql);
         if !last.is_outdated(ctx)
             && !earlier.all().iter().any(|(plan, _)| Arc::ptr_eq(plan, &last))
