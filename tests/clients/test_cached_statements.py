@@ -11,29 +11,21 @@ LOOKUP = "SELECT n FROM cached WHERE id = %s"
 
 @pytest.fixture
 def db(server) -> Iterator[psycopg.Connection]:
-    with psycopg.connect(
-        server.url(), autocommit=True, prepare_threshold=None
-    ) as connection:
+    with psycopg.connect(server.url(), autocommit=True, prepare_threshold=None) as connection:
         connection.execute("CREATE TABLE cached (id int PRIMARY KEY, n int)")
-        connection.execute(
-            "INSERT INTO cached SELECT g, g FROM generate_series(1, 20) g"
-        )
+        connection.execute("INSERT INTO cached SELECT g, g FROM generate_series(1, 20) g")
         yield connection
         connection.execute("DROP TABLE cached")
 
 
-def assert_counts(
-    db: psycopg.Connection, pattern: str, expected: list[tuple[int, int]]
-) -> None:
+def assert_counts(db: psycopg.Connection, pattern: str, expected: list[tuple[int, int]]) -> None:
     """Compares the hits and misses of the matching statements. Other topologies have no cache or count differently."""
     if os.environ.get("QUIVER_TEST_TOPOLOGY", "single") == "single":
         listed = "SELECT hits, misses FROM quiver.plan_cache WHERE pid = pg_backend_pid() AND statement LIKE %s"
         assert sorted(db.execute(listed, [pattern])) == expected
 
 
-@pytest.mark.parametrize(
-    "traced", ["/* id={1} */ {0}", "{0} /*id='{1}'*/;", "-- {1}\n{0}; -- {1}"]
-)
+@pytest.mark.parametrize("traced", ["/* id={1} */ {0}", "{0} /*id='{1}'*/;", "-- {1}\n{0}; -- {1}"])
 def test_a_trace_comment_keeps_the_plan(db, traced):
     for n in range(1, 7):
         assert db.execute(traced.format(LOOKUP, n), [n]).fetchall() == [(n,)]
@@ -52,18 +44,13 @@ def test_the_position_of_an_error_counts_the_comment_of_its_own_request(db):
     assert db.pgconn.prepare(b"s", query.encode(), [21]).error_message == b""
     db.execute("ALTER TABLE cached DROP n")
     failed = db.pgconn.exec_prepared(b"s", [b"1"])
-    assert (
-        int(failed.error_field(psycopg.pq.DiagnosticField.STATEMENT_POSITION))
-        == query.index("n FROM") + 1
-    )
+    assert int(failed.error_field(psycopg.pq.DiagnosticField.STATEMENT_POSITION)) == query.index("n FROM") + 1
 
 
 def test_a_rotation_of_many_statements_keeps_their_plans(db):
     for n in range(1, 4):
         for name in range(80):
-            assert db.execute(
-                f"SELECT n AS a{name} FROM cached WHERE id = %s", [n]
-            ).fetchall() == [(n,)]
+            assert db.execute(f"SELECT n AS a{name} FROM cached WHERE id = %s", [n]).fetchall() == [(n,)]
     # The first 16 were evicted in the first round, and the cache grew for them in the second.
     assert_counts(db, "SELECT n AS a%", [(1, 1)] * 16 + [(2, 1)] * 64)
 
@@ -71,16 +58,12 @@ def test_a_rotation_of_many_statements_keeps_their_plans(db):
 @pytest.mark.parametrize("prepare", [False, True])
 def test_each_search_path_keeps_its_plan_until_its_table_changes(db, prepare):
     db.prepare_threshold = 100
-    db.execute(
-        "CREATE SCHEMA tenant; CREATE TABLE tenant.cached AS SELECT id, -n AS n FROM cached"
-    )
+    db.execute("CREATE SCHEMA tenant; CREATE TABLE tenant.cached AS SELECT id, -n AS n FROM cached")
     try:
         for n in range(1, 5):
             for path, sign in [("tenant", -1), ("public", 1)]:
                 db.execute(f"SET search_path = {path}")
-                assert db.execute(LOOKUP, [n], prepare=prepare).fetchall() == [
-                    (sign * n,)
-                ]
+                assert db.execute(LOOKUP, [n], prepare=prepare).fetchall() == [(sign * n,)]
         assert_counts(db, "SELECT n FROM cached%", [(3, 1)] * (1 if prepare else 2))
         db.execute("ALTER TABLE tenant.cached RENAME n TO m; SET search_path = tenant")
         with pytest.raises(psycopg.errors.UndefinedColumn):
@@ -143,7 +126,5 @@ def test_each_time_zone_keeps_its_plan(db, prepare):
     for _ in range(4):
         for zone, time in [("UTC", "12:00:00+00"), ("Asia/Tokyo", in_tokyo)]:
             db.execute(f"SET TIME ZONE '{zone}'")
-            assert db.execute(query, [1], prepare=prepare).fetchall() == [
-                (f"2024-07-01 {time}",)
-            ]
+            assert db.execute(query, [1], prepare=prepare).fetchall() == [(f"2024-07-01 {time}",)]
     assert_counts(db, "SELECT timestamptz%", [(3, 1)] * (1 if prepare else 2))
