@@ -229,6 +229,16 @@ def test_a_routine_follows_the_ddl_that_concerns_it(db):
             run_unrelated_ddl(db)
 
 
+def test_an_expression_sees_earlier_writes_once_its_function_reads_a_table(db):
+    define = "CREATE OR REPLACE FUNCTION total() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT {}'"
+    db.execute(define.format("0::bigint"))
+    db.execute("""CREATE FUNCTION added(new_id int) RETURNS bigint LANGUAGE plpgsql AS $$
+        BEGIN INSERT INTO items VALUES (new_id, 0); RETURN total(); END $$""")
+    assert column(db, "SELECT added(-1)") == [0]
+    db.execute(define.format("count(*) FROM items"))
+    assert column(db, "SELECT added(-2)") == [ROWS + 2]
+
+
 def test_a_long_list_of_key_pairs_keeps_its_plan(db):
     query = f"SELECT id FROM items WHERE (id, n) IN ({', '.join(['(%s, %s)'] * 40)}) ORDER BY id"
     for first in range(1, 5):

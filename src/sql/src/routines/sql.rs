@@ -228,11 +228,13 @@ impl Frame<'_> {
     /// Begins a statement of the body, and analyses it unless that was done for the same catalog, settings and types of variables.
     pub(super) async fn prepare(&mut self, Sql(at): Sql, wanted: Wanted) -> Result<Arc<Prepared>> {
         let known = self.compiled.statements[at].clone();
-        if !known.as_ref().is_some_and(|it| it.analyzed.needs_no_snapshot()) {
+        // An outdated expression may need a snapshot once it is analysed again, because a function in it may have been replaced.
+        let mut is_current =
+            known.as_deref().is_some_and(|it| it.analyzed.needs_no_snapshot() && self.is_current(it));
+        if !is_current {
             self.begin_statement().await?;
+            is_current = known.as_deref().is_some_and(|it| self.is_current(it));
         }
-        let is_current = |it: &Prepared| self.has_types_of(it) && it.analyzed.is_current(&self.ctx);
-        let is_current = known.as_deref().is_some_and(is_current);
         if self.batch.is_some()
             && !(is_current && known.as_ref().is_some_and(|it| it.analyzed.is_pure_expression()))
         {
@@ -257,6 +259,10 @@ impl Frame<'_> {
         self.compiled.statements[at] = Some(prepared.clone());
         self.compiled.joined[at] = Joined::NotAnalyzed;
         Ok(prepared)
+    }
+
+    fn is_current(&self, statement: &Prepared) -> bool {
+        self.has_types_of(statement) && statement.analyzed.is_current(&self.ctx)
     }
 
     /// Whether the variables of a statement have the types for which it was analysed.
