@@ -73,6 +73,7 @@ def test_each_search_path_keeps_its_plan_until_its_table_changes(db, prepare):
 
 
 def test_a_named_statement_keeps_a_plan_for_each_of_many_search_paths(db):
+    db.prepare_threshold = 100
     tenants = range(20)
     db.execute(
         ";".join(
