@@ -323,7 +323,7 @@ impl CopyIn {
                 }
             };
             let appended = match shows_name(&self.types[index]) {
-                true => self.append_named(index, text),
+                true => self.named_value(index, text).and_then(|it| self.builders[index].append_from(&it, 0)),
                 false => self.builders[index].append_text(text, &self.style.input),
             };
             appended.map_err(|error| self.at(error, self.line, &Part::Value(index, Some(bytes))))?;
@@ -332,11 +332,10 @@ impl CopyIn {
         Ok(())
     }
 
-    /// Appends a value whose text may name objects of the catalog, as that of a regclass does.
-    fn append_named(&mut self, index: usize, text: &str) -> Result<()> {
+    /// Reads a value whose text may name objects of the catalog, as that of a regclass does.
+    fn named_value(&self, index: usize, text: &str) -> Result<ArrayRef> {
         let texts: ArrayRef = Arc::new(StringArray::from(vec![text]));
-        let value = from_text(&texts, &self.types[index], &self.style)?;
-        self.builders[index].append_from(&value, 0)
+        from_text(&texts, &self.types[index], &self.style)
     }
 
     fn tuple(&mut self, last: bool) -> Result<bool> {

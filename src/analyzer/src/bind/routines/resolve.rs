@@ -83,7 +83,7 @@ fn shared_row<'a>(declared: u32, taken: &[u32], given: &'a [SqlType]) -> Option<
         .filter(|(oid, ty)| {
             is_open(declared) && is_determined(declared, &[**oid]) && **ty != SqlType::Unknown
         })
-        .map(|(_, ty)| Some(ty.leaf()).filter(|_| !is_nested(ty)));
+        .map(|(_, ty)| (!is_nested(ty)).then(|| ty.leaf()));
     let row = related.next()??;
     (matches!(row, SqlType::Record(_)) && related.all(|other| other == Some(row))).then_some(row)
 }
