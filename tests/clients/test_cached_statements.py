@@ -76,24 +76,17 @@ def test_a_named_statement_keeps_a_plan_for_each_of_many_search_paths(db):
     db.prepare_threshold = 100
     tenants = range(20)
     db.execute(
-        ";".join(
-            f"CREATE SCHEMA t{n}; CREATE VIEW t{n}.own AS SELECT n + {n} AS n FROM cached"
-            for n in tenants
-        )
+        ";".join(f"CREATE SCHEMA t{n}; CREATE VIEW t{n}.own AS SELECT n + {n} AS n FROM cached" for n in tenants)
     )
     try:
         for _ in range(3):
             for n in tenants:
                 db.execute(f"SET search_path = t{n}")
-                assert db.execute(
-                    "SELECT min(n) FROM own", prepare=True
-                ).fetchall() == [(n + 1,)]
+                assert db.execute("SELECT min(n) FROM own", prepare=True).fetchall() == [(n + 1,)]
         # The counts are those of the last path.
         assert_counts(db, "SELECT min(n) FROM own", [(2, 1)])
     finally:
-        db.execute(
-            f"RESET search_path; DROP SCHEMA {', '.join(f't{n}' for n in tenants)} CASCADE"
-        )
+        db.execute(f"RESET search_path; DROP SCHEMA {', '.join(f't{n}' for n in tenants)} CASCADE")
 
 
 @pytest.mark.parametrize("prepare", [False, True])
