@@ -21,7 +21,10 @@ SELECT json_populate_record(NULL::ref, '{"r": "t", "n": 8}');
 -- A stored constant follows its object, and is printed with the name.
 CREATE VIEW constant AS SELECT '(t,1)'::ref AS one;
 CREATE TABLE defaults (one ref DEFAULT '(t,1)');
+CREATE DOMAIN filled AS ref DEFAULT '(t,2)';
+CREATE TABLE others (a filled, b ref DEFAULT ROW('t', 3), c ref[] DEFAULT '{"(t,4)"}', d ref GENERATED ALWAYS AS ('(t,5)') STORED);
 ALTER TABLE t RENAME TO renamed;
+INSERT INTO others DEFAULT VALUES RETURNING *;
 INSERT INTO defaults DEFAULT VALUES;
 SELECT * FROM constant, defaults;
 SELECT pg_get_viewdef('constant') LIKE '%''(renamed,1)''::ref%';

@@ -5,7 +5,7 @@ pub(in crate::ddl) mod foreign_key;
 pub(in crate::ddl) mod keys;
 
 use super::index::key;
-use super::names::{choose, cut, is_taken, row_site, stored_text, type_names};
+use super::names::{choose, cut, is_taken, row_site, stored_text, type_names, type_with_names};
 use super::sequence::{SequenceSpec, next_value};
 use super::tables::changes::Changes;
 use super::tables::column_checks::{check_column, is_system_column};
@@ -309,9 +309,8 @@ impl TableMaker {
         {
             binder = binder.with_database(database.clone());
         }
-        let stored = |expr: &ast::Expr| {
-            binder.define(&Site::Default(None), &quiver_parser::text_of(expr)).map(|it| it.sql)
-        };
+        let site = Site::Default(type_with_names(&self.column_mut(id).ty));
+        let stored = |expr: &ast::Expr| binder.define(&site, &quiver_parser::text_of(expr)).map(|it| it.sql);
         let schema = DFSchema::empty();
         let bound = binder.row_expression(expr, &self.table, &schema, Clause::Default)?;
         let column = self.column_mut(id);
@@ -380,7 +379,8 @@ impl TableMaker {
             }
             let parsed = quiver_parser::parse_expression(sql)?;
             let (expr, schema) = key::generation(ctx, &self.table, &column, &parsed)?;
-            self.column_mut(id).generated = Some(stored_text(ctx, &row_site(&self.table), &parsed)?);
+            let site = Site::Row(Arc::new(self.table.clone()), type_with_names(&column.ty));
+            self.column_mut(id).generated = Some(stored_text(ctx, &site, &parsed)?);
             let generated = |name: &str| self.column(name).is_some_and(|column| column.generated.is_some());
             let mut other = None;
             expr.apply(|part| {

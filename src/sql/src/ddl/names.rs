@@ -6,13 +6,14 @@ use datafusion::sql::sqlparser::ast::{Expr, ObjectName};
 use quiver_analyzer::bind::{Binder, TypeNames};
 use quiver_analyzer::bind::{RelationName, find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{Database, Schema, Sequence, TEMPORARY_SCHEMA_NAME, Table, View};
 use quiver_functions::quote_ident;
 use quiver_parser::NAME_BYTES_MAX;
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::{folded, text_of};
 use quiver_pg_catalog::dependencies::Site;
+use quiver_types::oids::shows_name;
 use std::sync::Arc;
 
 /// Truncates a name to the maximum identifier length.
@@ -219,6 +220,12 @@ pub(super) fn stored_text(ctx: &StatementContext<'_>, site: &Site, expr: &Expr) 
 /// The site of an expression over a row of a table.
 pub(super) fn row_site(table: &Table) -> Site {
     Site::Row(Arc::new(table.clone()), None)
+}
+
+/// The type in which the constants of a default or a generation expression are read, if it has rows with object names. The
+/// stored constants then follow renames, even if they were written without a cast.
+pub(super) fn type_with_names(assigned: &SqlType) -> Option<SqlType> {
+    (matches!(assigned.leaf(), SqlType::Record(_)) && shows_name(assigned)).then(|| assigned.clone())
 }
 
 /// The name of a table with its schema, as SQL.

@@ -3,7 +3,9 @@
 use super::check_free;
 use crate::ddl::constraint::skipping;
 use crate::ddl::done;
-use crate::ddl::names::{creation_schema, cut, new_owner, schema, split, stored_text, type_names};
+use crate::ddl::names::{
+    creation_schema, cut, new_owner, schema, split, stored_text, type_names, type_with_names,
+};
 use crate::ddl::tables::alter::drop_comments;
 use crate::ddl::tables::constant::{is_string_of, text_of_constant};
 use crate::ddl::tables::create::put;
@@ -91,7 +93,7 @@ pub(in crate::ddl) async fn create_domain(
 fn default_text(ctx: &StatementContext<'_>, expr: &ast::Expr, base: &SqlType) -> Result<Option<String>> {
     let (binder, schema) = (Binder::new(ctx, &[]), DFSchema::empty());
     let bound = Analyzer::new(&binder).expression(expr, Clause::Default)?;
-    let text = stored_text(ctx, &Site::Default(None), expr)?;
+    let text = stored_text(ctx, &Site::Default(type_with_names(base)), expr)?;
     let plain = without_modifier(base);
     match binder.assigned(bound, &schema, &literal_type(base), "value", CastContext::Assignment)? {
         Expr::Literal(value, _) if value.is_null() => Ok(None),
