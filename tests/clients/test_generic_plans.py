@@ -115,7 +115,8 @@ def cached_texts(db, start):
     ("column", "item"), [("key", "'{:032x}'::uuid"), ("name", "'n{}'::VARCHAR"), ("id", "{}::INTEGER")]
 )
 def test_lists_of_cast_literals_share_a_plan_at_any_length(docs, column, item):
-    start = f"SELECT count(*) FROM docs WHERE {column} "
+    # The alias tells these statements from those of other tests, which stay in the session's cache.
+    start = f"SELECT count(*) AS listed FROM docs WHERE {column} "
     for count in [40, 50, 600]:
         items = ", ".join(map(item.format, range(1, count + 1)))
         assert docs.execute(f"{start}IN ({items})").fetchone() == (min(count, 300),)

@@ -59,7 +59,8 @@ def test_only_a_selective_filter_becomes_a_bitmap(docs):
 def test_a_filter_on_long_documents_is_worth_a_larger_sample(docs):
     docs.execute("UPDATE docs SET meta = jsonb_build_object('n', id % 61, 'text', repeat('x', 1000))")
     docs.execute("VACUUM FULL docs")
-    query = """SELECT id FROM docs WHERE jsonb_path_match(meta, '$.n == $value', '{{"value": {}}}')"""
+    # The path reads two keys, because a single one would come from the cache of fields.
+    query = """SELECT id FROM docs WHERE jsonb_path_match(meta, '$.n == $value && $.text > ""', '{{"value": {}}}')"""
     for value in range(6):
         [strategy] = strategies(docs, query.format(value))
         assert "bitmap" not in strategy
