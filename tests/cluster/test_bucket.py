@@ -483,6 +483,31 @@ def test_only_a_full_store_loses_its_checkpoint_to_a_deletion(bucket, cluster):
 
 
 @pytest.mark.slow
+def test_the_first_leader_of_a_cluster_survives_the_fence_of_its_successor(bucket, tmp_path):
+    """The leader is deposed while it reads the history records, and then finds those of its successor."""
+    is_reading, may_read = threading.Event(), threading.Event()
+
+    def delay_first_read(_kind: str, key: str) -> None:
+        if "history" in key and not is_reading.is_set():
+            is_reading.set()
+            may_read.wait(waiting.PATIENCE)
+
+    with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=DURABLE) as cluster:
+        first = cluster.connect(1)
+        first.execute(TABLE)
+        assert cluster.leader() == 1
+        bucket.refusal = delay_first_read
+        waiting.until("a read of the history records", lambda: insert(first) and is_reading.is_set())
+        with cluster.frozen(1):
+            waiting.until("an election", lambda: any("is_this_node=true" in log(cluster, it) for it in [2, 3]))
+            cluster.wait_for("a commit of the successor", lambda: insert(cluster.connect(2)))
+            may_read.set()
+        waiting.until("the end of the read", lambda: "could not update the history record" in log(cluster, 1))
+        assert "another server has taken over" not in log(cluster, 1)
+        cluster.wait_whole(3)
+
+
+@pytest.mark.slow
 def test_the_mode_can_change_at_a_restart(bucket, cluster):
     db = serve(cluster, 1, *DURABLE)
     db.execute(TABLE)

@@ -104,6 +104,11 @@ impl BucketHandle {
     /// Whether the log in the bucket shows that this server has the newest history, whatever the history records say. Blocks.
     pub(in crate::cluster) fn is_proven_newest(&self) -> Result<bool> {
         let log = self.log().filter(|log| log.proves_history);
-        self.get().zip(log).map_or(Ok(false), |(bucket, log)| bucket.confirm(&log).map(|()| true))
+        let Some((bucket, log)) = self.get().zip(log) else { return Ok(false) };
+        match self.replica.is_sole_voter() {
+            true => bucket.confirm(&log).map(|()| true),
+            // The fence may be that of the cluster's next leader, which is no reason for this node to stop.
+            false => log.renew_lease(&bucket.store),
+        }
     }
 }
